@@ -2,16 +2,24 @@
 
 Invariant: sums of decimals of 38 digits, and products of up to four of them, are never rounded. A result that was
 rounded has 160 digits, so it enters no message or row before the code has rounded it itself.
+
+A decimal from a client has narrower bounds, so that the sum of 100,000 of the largest ones still has 38 digits.
 """
 
 import dataclasses
 from collections.abc import Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from decimal import Decimal, localcontext
+from typing import Final
 
 import msgspec
 
 from sequencer._native import DECIMAL_DIGITS_MAX, DECIMAL_PRECISION, set_exact
+
+AMOUNT_PLACES_MAX: Final = 18
+"""Decimal places in a client's message: those of common tokens, and of the columns of an export."""
+AMOUNT_WHOLE_DIGITS_MAX: Final = 15
+"""Digits before the point in a client's message."""
 
 
 def exact_decimals(is_exact: bool = True) -> AbstractContextManager[object]:
@@ -41,15 +49,38 @@ def check_decimals(value: object, where: str) -> None:
 
 def describe_long_decimal(value: object, where: str) -> str:
     """Name a decimal with too many digits at any depth of a value, with the remedy; empty if there is none."""
+    for path, one in _decimals_in(value, where):
+        if (digits := len(one.as_tuple().digits)) > DECIMAL_DIGITS_MAX:
+            return (
+                f"{path} has {digits} digits, and a decimal in a message or a row has at most "
+                f'{DECIMAL_DIGITS_MAX}; round it with `quantize`, as in `amount.quantize(Decimal("0.01"))`'
+            )
+    return ""
+
+
+def describe_unfit_amount(message: msgspec.Struct) -> str:
+    """Name a decimal that a client may not send, with the remedy; empty if there is none."""
+    for path, one in _decimals_in(message, type(message).__qualname__):
+        exponent = one.as_tuple().exponent
+        if not isinstance(exponent, int) or one.adjusted() >= AMOUNT_WHOLE_DIGITS_MAX:
+            return (
+                f"{path} is too large or no number, and a decimal from a client has at most "
+                f"{AMOUNT_WHOLE_DIGITS_MAX} digits before the point; use a larger unit, or declare the field as text"
+            )
+        if -exponent > AMOUNT_PLACES_MAX:
+            return (
+                f"{path} has {-exponent} places, and a decimal from a client has at most {AMOUNT_PLACES_MAX}; "
+                'round it with `quantize`, as in `amount.quantize(Decimal("0.01"))`'
+            )
+    return ""
+
+
+def _decimals_in(value: object, where: str) -> Iterator[tuple[str, Decimal]]:
     waiting = [(where, value)]
     while waiting:
         path, one = waiting.pop()
         if isinstance(one, Decimal):
-            if (digits := len(one.as_tuple().digits)) > DECIMAL_DIGITS_MAX:
-                return (
-                    f"{path} has {digits} digits, and a decimal in a message or a row has at most "
-                    f'{DECIMAL_DIGITS_MAX}; round it with `quantize`, as in `amount.quantize(Decimal("0.01"))`'
-                )
+            yield path, one
         elif isinstance(one, msgspec.Struct):
             waiting += ((f"{path}.{name}", getattr(one, name)) for name in one.__struct_fields__)
         elif dataclasses.is_dataclass(one):
@@ -58,4 +89,3 @@ def describe_long_decimal(value: object, where: str) -> str:
             waiting += ((f"{path}[...]", it) for pair in one.items() for it in pair)
         elif isinstance(one, tuple | list | Set):
             waiting += ((f"{path}[...]", it) for it in one)
-    return ""

@@ -3,8 +3,10 @@
 import decimal
 import random
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
+from typing import Generic, TypeVar
 
 import msgspec
 import pytest
@@ -89,7 +91,7 @@ def test_sums_of_any_amounts_are_exact():
     dice, log, moved = random.Random(15), MemoryLog(), Fraction(0)  # noqa: S311
     service = log.start(Books)
     for _ in range(60):
-        amount = Decimal(f"{dice.randrange(10 ** dice.randint(1, 35))}e-18")
+        amount = Decimal(f"{dice.randrange(10 ** dice.randint(1, 33))}e-18")
         log.publish(Move(amount, is_late=dice.random() < 0.3))
         moved += Fraction(amount)
     log.advance(1)
@@ -127,20 +129,76 @@ def test_a_rounded_result_enters_no_answer():
         assert ask(service, Ask(4), Left)
 
 
-@pytest.mark.parametrize("point", [0, 1, 20, 38])
-def test_a_client_cannot_halt_a_service_with_a_long_decimal(point):
-    class Echo(StateMachine):
-        @handles(Move)
-        def move(self, move, ctx):
-            ctx.emit(Left((move.amount,)))
+LARGEST = "9" * 15 + "." + "9" * 18
+FITTING = ["0", "-1.50", "1e-18", "0.000001", "1e14", LARGEST, "-" + LARGEST]
+UNFIT = ["1e-37", "1e-19", "0e-40", "1." + "0" * 19, "1e15", "-1" + "0" * 15, "7" * 39, "NaN", "-Infinity"]
+T = TypeVar("T")
 
+
+class Box(msgspec.Struct, Generic[T], frozen=True):
+    content: T
+
+
+@dataclass
+class Leg:
+    name: str
+    amount: Decimal | None
+
+
+@message(schema=935)
+class Order(msgspec.Struct, frozen=True):
+    legs: tuple[Leg, ...] = ()
+    fees: dict[str, list[Decimal]] = {}
+    steps: dict[Decimal, int] = {}
+    box: Box[Decimal] | None = None
+
+
+class Totals(StateMachine, atomic=True):
+    total: Decimal = Decimal("100.00")
+
+    @handles(Move)
+    def move(self, move, ctx):
+        self.total += move.amount
+        ctx.schedule("statement", at=ctx.time)
+        ctx.emit(Left((move.amount,)))
+
+    @handles(Order)
+    def order(self, order, ctx):
+        ctx.emit(Left(()))
+
+    @on_timer("statement")
+    def statement(self, ctx):
+        ctx.emit(Left((self.total,)))
+
+
+@pytest.mark.parametrize("text", UNFIT)
+def test_an_amount_that_no_sum_could_take_costs_only_its_request(text):
     log = MemoryLog()
-    service = log.start(Echo, bad_input=BadInputPolicy.SKIP)
-    fits, longer = (Decimal(f"{'7' * digits}e-{point}") for digits in (38, 39))
+    service = log.start(Totals, bad_input=BadInputPolicy.SKIP)
     with pytest.raises(NotHandledError) as raised:
-        log.call(service, Move(longer), Left)
+        log.call(service, Move(Decimal(text)), Left)
     assert raised.value.reason == "undecodable"
-    assert log.call(service, Move(fits), Left) == Left((fits,))
+    for one in map(Decimal, FITTING):
+        assert log.call(service, Move(one), Left) == Left((one,))
+        log.advance(1)
+    assert Fraction(service.machine(Totals).total) == 100 + sum(map(Fraction, FITTING))
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda one: Order(legs=(Leg("a", None), Leg("b", one))),
+        lambda one: Order(fees={"a": [one]}),
+        lambda one: Order(steps={one: 1}),
+        lambda one: Order(box=Box(one)),
+    ],
+)
+def test_the_bounds_hold_at_any_depth(make):
+    log = MemoryLog()
+    service = log.start(Totals, bad_input=BadInputPolicy.SKIP)
+    assert log.call(service, make(DUST), Left) == Left(())
+    with pytest.raises(NotHandledError):
+        log.call(service, make(DUST / 10), Left)
 
 
 def converting_rows(convert, back=Decimal):

@@ -12,11 +12,12 @@ from typing import TypeAlias
 
 import msgspec
 
-from sequencer._decimals import describe_long_decimal
+from sequencer._decimals import describe_unfit_amount
 from sequencer._native import FlatCodec
 from sequencer._records._rules import Rules
 from sequencer._system._interruptions import is_interruption
 from sequencer.state_machine import _guard
+from sequencer.state_machine._amounts import Amounts
 from sequencer.state_machine._atomic import HALTING
 from sequencer.state_machine._codec._pieces import Array, pieces_of
 from sequencer.state_machine._context import Reject
@@ -86,9 +87,15 @@ class Runner:
         route = routes.messages.get(schema_id) or routes.queries[schema_id]
         return route.older.get(version)
 
-    def describe_long_decimal(self, message: msgspec.Struct) -> str:
-        """Name a decimal of too many digits in a client's message; empty if there is none."""
-        return describe_long_decimal(message, type(message).__qualname__)
+    def amounts(self) -> tuple[Amounts, list[int]]:
+        """Return the bounds of the decimals from clients, and the handled schemas that have decimals."""
+        amounts, specs = Amounts(), [cls._spec for cls in self._machines.classes]
+        structs = {one for spec in specs for one in (*spec.handlers, *spec.validators)}
+        return amounts, [schema_of(one, "").schema_id for one in structs if amounts.fields[one]]
+
+    def describe_unfit_amount(self, message: msgspec.Struct) -> str:
+        """Name a decimal outside these bounds; empty if there is none."""
+        return describe_unfit_amount(message)
 
     # fault: unread-output-is-passed/1
     def wants_notice(self, schema_id: int) -> bool:

@@ -10,16 +10,20 @@ import msgspec
 from msgspec import inspect
 from msgspec.structs import replace
 
+from sequencer._decimals import AMOUNT_PLACES_MAX, AMOUNT_WHOLE_DIGITS_MAX
 from sequencer.errors import RejectedError
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.requests import NAME_LENGTH_MAX, Request, request_field
 
+_LARGEST_AMOUNTS: Final = [
+    Decimal(f"{sign}{'9' * AMOUNT_WHOLE_DIGITS_MAX}.{'9' * AMOUNT_PLACES_MAX}") for sign in "+-"
+]
 _EXTREMES: Final[dict[type, tuple[object, ...]]] = {
     inspect.NoneType: (None,),
     inspect.BoolType: (False, True),
     inspect.IntType: (0, 1, -1, 2**31, 2**53 + 1, 2**63 - 1, -(2**63)),
     inspect.FloatType: (0.0, -1.0, 5e-324, 1.7e308, -1.7e308),
-    inspect.DecimalType: tuple(map(Decimal, ("0", "-1", "1e-38", "1e37", "-1e37", "0." + "3" * 38))),
+    inspect.DecimalType: (Decimal(0), Decimal(-1), Decimal(f"1e-{AMOUNT_PLACES_MAX}"), *_LARGEST_AMOUNTS),
     inspect.StrType: ("", " ", "unknown", "0", "'\"\\%{}\n", "\u00df\u202e\U0001f4b8", "x" * 10_000),
     inspect.BytesType: (b"", b"\xff\x00"),
     inspect.DateTimeType: (

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyDict, PyList, PyString, PyTuple, PyType};
 
 /// Digits of each result.
 pub(crate) const PRECISION: u32 = 160;
@@ -54,4 +55,58 @@ pub(crate) fn may_be_too_long(encoded: &[u8]) -> bool {
     };
     let mut places = (DIGITS_MAX..encoded.len()).step_by(DIGITS_MAX + 1);
     places.any(|at| run(at) > DIGITS_MAX) && OWN_PRECISION.get().is_some()
+}
+
+/// Bounds of the decimals in the messages of clients, from `Runner.amounts`.
+#[derive(FromPyObject)]
+pub(super) struct Amounts {
+    decimal: Py<PyType>,
+    /// Maps each class to the names of its fields that may contain a decimal.
+    fields: Py<PyAny>,
+    whole_digits_max: i64,
+    places_max: i64,
+}
+
+impl Amounts {
+    /// Returns whether the decimals at any depth of a value are within the bounds. After `false`, Python decides.
+    pub(super) fn fit(&self, value: &Bound<'_, PyAny>) -> PyResult<bool> {
+        let py = value.py();
+        if value.is_exact_instance(self.decimal.bind(py)) {
+            return Ok(self.fits(value.str()?.to_str()?));
+        }
+        let mut fit = true;
+        if let Ok(items) = value.cast::<PyDict>() {
+            for (key, item) in items {
+                fit &= self.fit(&key)? && self.fit(&item)?;
+            }
+        } else if value.is_instance_of::<PyTuple>() || value.is_instance_of::<PyList>() {
+            for item in value.try_iter()? {
+                fit &= self.fit(&item?)?;
+            }
+        } else {
+            for name in self.fields.bind(py).get_item(value.get_type())?.cast::<PyTuple>()? {
+                fit &= self.fit(&value.getattr(name.cast::<PyString>()?)?)?;
+            }
+        }
+        Ok(fit)
+    }
+
+    /// The same for the text of one decimal, such as `-1.50` or `4E-18`.
+    fn fits(&self, text: &str) -> bool {
+        let (mut whole, mut places, mut is_fraction) = (0, 0, false);
+        let mut exponent = Some(0_i64);
+        for (at, byte) in text.bytes().enumerate() {
+            match byte {
+                b'0'..=b'9' if is_fraction => places += 1,
+                b'0'..=b'9' => whole += 1,
+                b'.' => is_fraction = true,
+                b'-' => {}
+                _ => {
+                    exponent = text[at..].strip_prefix('E').and_then(|it| it.parse().ok());
+                    break;
+                }
+            }
+        }
+        exponent.is_some_and(|it| whole + it <= self.whole_digits_max && places - it <= self.places_max)
+    }
 }

@@ -13,7 +13,7 @@ use sequencer_service::{
 use sequencer_wire::FrameKind;
 
 use super::atomic::{Before, Undoable};
-use super::decimals::{may_be_too_long, set_exact};
+use super::decimals::{Amounts, set_exact};
 use super::keys::{Keys, NO_SCHEMA, last_output};
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use super::{FlatCodec, MachineContext, ServiceClock, records};
@@ -34,6 +34,7 @@ pub(super) struct Route {
     pub(super) handlers: Vec<Call>,
     /// Only if the handlers run once for each key.
     keys: Option<Keys>,
+    has_decimals: bool,
 }
 
 /// How the methods have ended for a message.
@@ -53,6 +54,7 @@ pub(super) struct Routes {
     pub(super) timers: HashMap<u32, (Call, Py<PyAny>)>,
     /// The state machines of an atomic service; empty for any other.
     atomic: Vec<Undoable>,
+    amounts: Amounts,
 }
 
 type PyCall = (Py<MachineContext>, Py<PyAny>);
@@ -62,6 +64,7 @@ type PyRoute = (u16, u16, Py<PyAny>, Option<Py<FlatCodec>>, Vec<PyCall>, Vec<PyC
 impl Routes {
     pub(super) fn read(runner: &Bound<'_, PyAny>) -> PyResult<Self> {
         let call = |(context, method): PyCall| Call { context, method };
+        let (amounts, with_decimals): (Amounts, Vec<u16>) = runner.call_method0("amounts")?.extract()?;
         let route = |(id, version, decode, flat, validators, handlers, keys): PyRoute| Route {
             schema: Schema { id, version },
             decode,
@@ -69,11 +72,13 @@ impl Routes {
             validators: validators.into_iter().map(call).collect(),
             handlers: handlers.into_iter().map(call).collect(),
             keys,
+            has_decimals: with_decimals.contains(&id),
         };
         let (messages, queries, timers): (Vec<PyRoute>, Vec<PyRoute>, Vec<PyTimerRoute>) =
             runner.call_method0("routes")?.extract()?;
         Ok(Self {
             atomic: runner.call_method0("undoable")?.extract()?,
+            amounts,
             messages: messages.into_iter().map(route).collect(),
             queries: queries.into_iter().map(route).map(|route| (route.schema.id, route)).collect(),
             timers: timers.into_iter().map(|(kind, one, decode)| (kind, (call(one), decode))).collect(),
@@ -186,9 +191,13 @@ impl Machines {
                 Trouble::Failed(error)
             }
         })?;
-        // No handler could store or emit such a decimal, so a client could halt the service with it. Nobody would repeat an output or a result.
-        if may_be_too_long(payload) && head.kind != FrameKind::Output && head.cause == 0 {
-            let found = self.runner.bind(py).call_method1("describe_long_decimal", (&message,));
+        // Sums with such a decimal would fit no message, so a client could halt the service with it. Nobody would repeat an output or a result.
+        if route.has_decimals
+            && (head.kind, head.cause) == (FrameKind::Message, 0)
+            && self.clock.get().rules() >= Rules::Exact
+            && !self.routes.amounts.fit(&message).map_err(Trouble::Failed)?
+        {
+            let found = self.runner.bind(py).call_method1("describe_unfit_amount", (&message,));
             let detail: String = found.and_then(|it| it.extract()).map_err(Trouble::Failed)?;
             if !detail.is_empty() {
                 return Err(Trouble::BadInput(BadInputReason::Undecodable, detail));

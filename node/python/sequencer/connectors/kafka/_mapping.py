@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from sequencer._decimals import describe_long_decimal
-from sequencer._native import DECIMAL_DIGITS_MAX
+from sequencer._decimals import AMOUNT_PLACES_MAX, AMOUNT_WHOLE_DIGITS_MAX, describe_unfit_amount
 from sequencer.connectors.kafka._marks import Mark, Run
 from sequencer.connectors.kafka._obstacles import Place, bad_record
 from sequencer.reader import StopReading
@@ -27,7 +26,9 @@ _LOG = logging.getLogger(__name__)
 _CALL_S: Final = 0.1
 """Time after which a call begins no further record."""
 _encode: Final = msgspec.msgpack.Encoder().encode
-_LONG_NUMBER: Final = re.compile(rb"[0-9.]{%d}" % (DECIMAL_DIGITS_MAX + 1))
+_ODD_NUMBER: Final = re.compile(
+    rb"[0-9]{%d}|[0-9][Ee][+-]|NaN|Infinity" % (min(AMOUNT_WHOLE_DIGITS_MAX, AMOUNT_PLACES_MAX) + 1)
+)
 """A decimal is text in a payload. This search is much faster than one through the fields."""
 
 
@@ -102,13 +103,13 @@ class Mapper:
 
 
 def _check_decimals(command: msgspec.Struct) -> None:
-    """A service would answer a decimal with too many digits by a notice, which no source reads."""
+    """A service would answer a decimal outside its bounds by a notice, which no source reads."""
     try:
         payload = _encode(command)
     except (msgspec.EncodeError, TypeError, ValueError, OverflowError, RecursionError):
         # The session refuses this command.
         return
-    if _LONG_NUMBER.search(payload) and (why := describe_long_decimal(command, type(command).__qualname__)):
+    if _ODD_NUMBER.search(payload) and (why := describe_unfit_amount(command)):
         raise StopReading(why)
 
 

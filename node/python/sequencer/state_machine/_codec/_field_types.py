@@ -51,6 +51,14 @@ def find_in_type(annotation: Any, path: str) -> Found:  # noqa: ANN401  # types 
     return Found(has_sets=has_sets, has_sets_in_classes=has_sets_in_classes, unreadable=tuple(unreadable))
 
 
+def has_decimals(kind: types.Type) -> bool:
+    """Return whether a value of a type may contain a decimal, at any depth."""
+    waiting, seen = [kind], set[type]()
+    while waiting and not isinstance(waiting[-1], types.DecimalType):
+        waiting.extend(_inner(waiting.pop(), seen))
+    return bool(waiting)
+
+
 def _with_lists(annotation: Any) -> Any:  # noqa: ANN401  # as above
     """Replace deques by lists, because `msgspec` does not describe the items of a deque."""
     origin, arguments = get_origin(annotation), get_args(annotation)
