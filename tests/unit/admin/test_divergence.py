@@ -203,19 +203,37 @@ def test_the_service_continues_when_the_advised_third_replica_agrees(desk, is_lo
 
 
 @pytest.mark.parametrize("number", [2, 4], ids=["the one that has reported", "another one"])
-def test_a_copy_of_the_disputed_state_from_a_store_is_no_second_opinion(desk, tmp_path, number):
+@pytest.mark.parametrize("restarts", [0, 1])
+def test_a_copy_of_the_disputed_state_from_a_store_is_no_second_opinion(desk, tmp_path, number, restarts):
     wrong, _, _ = start_three(desk, stores=(str(tmp_path / "store"),))
     desk.stop(3)
     wrong.kernel.machine(FreeTill).cents -= 7
     answer_first(desk, 2, desk.bank.mark)
     shutil.rmtree(tmp_path / "2")
     copy = desk.start(FreeTill, 1, number, standby=False)
-    assert copy.snapshots.copied_at > 0 or copy.is_disputed
+    for _ in range(restarts):
+        desk.stop(number)
+        copy = desk.start(FreeTill, 1, number, standby=False)
     assert desk.deposit(100) == 100
     desk.cluster.run_until(lambda: (wrong.mode, copy.mode) == (Mode.RECOMPUTED, Mode.RECOMPUTED))
     desk.start(FreeTill, 2, 9, settings={"replicas": 1})
     desk.follow(steps(desk)["service canary promote"])
     assert desk.deposit(100) == 300
+
+
+def test_a_copy_from_after_the_vote_counts_also_after_a_restart(desk, tmp_path):
+    hosts = start_three(desk, stores=(str(tmp_path / "store"),))
+    hosts[1].kernel.machine(FreeTill).cents -= 7
+    answer_first(desk, 2, lambda: desk.bank.deposit(100))
+    assert desk.deposit(100) == 300
+    at = desk.bank.mark()
+    desk.cluster.run_until(lambda: any(it > at for one in hosts for it in one.snapshots.stored.values()))
+    for number in (3, 4):
+        desk.stop(number)
+        host = desk.start(FreeTill, 1, 4, standby=False)
+    desk.stop(1)
+    desk.start(FreeTill, 1, 1, standby=False)
+    assert (desk.deposit(100), host.mode) == (400, Mode.RUNNING)
 
 
 @pytest.mark.parametrize("outputs", [0, 1, 3])

@@ -52,6 +52,7 @@ _MARKED = "-marker"
 _TEMPORARY = "new-snapshot"
 _EXPORT = "outgoing-export-"
 _SECURED = "secured-epoch"
+_COPIED = "copied-at-"
 _BORROWED = "borrowed-"
 _MARKER_TIME = "marker-time"
 _DOUBTFUL = "doubtful-"
@@ -280,8 +281,20 @@ class SnapshotDirectory:
         """Return whether snapshots of a version were fetched for a replica that ran this version as previous code."""
         return _paths.exists(self.path / f"{_BORROWED}{version}")
 
+    def copied_at(self) -> Position:
+        """Return the position of the newest snapshot that has come from a store; 0 for none."""
+        names = (path.name.removeprefix(_COPIED) for path in self.path.glob(f"{_COPIED}*"))
+        return Position(max(map(int, filter(str.isdecimal, names)), default=0))
+
+    def forget_copies(self, *, before: int) -> None:
+        """Let the fetched snapshots in front of a position count as own ones, as far as the disk allows."""
+        with contextlib.suppress(OSError):
+            for path in self.path.glob(f"{_COPIED}*"):
+                if path.name < f"{_COPIED}{before:020d}":
+                    path.unlink()
+
     def adopt(self, file: Path, position: Position, *, borrowed_from: int | None = None) -> None:
-        """Rename a complete file in this directory to a snapshot that was taken at a marker.
+        """Rename a fetched file in this directory to a snapshot that was taken at a marker.
 
         Args:
             borrowed_from: Version that has written it, unless that is the version of this host.
@@ -293,9 +306,11 @@ class SnapshotDirectory:
         try:
             if borrowed_from is not None:
                 (self.path / f"{_BORROWED}{borrowed_from}").touch()
-                self._sync_directory()
+            (self.path / f"{_COPIED}{position:020d}").touch()
+            self._sync_directory()
             file.replace(path)
             self._sync_directory()
+            self.forget_copies(before=self.copied_at())
         except OSError as error:
             raise StorageError(f"{file} cannot be renamed to {path}: {error.strerror}.") from error
 

@@ -70,8 +70,8 @@ class ReplicaSnapshots:
         failures: Files of the directory that could not be saved.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
         inherited: Position up to which another version has computed the state; 0 if there is none.
-        copied_at: Position of the snapshot from a store from which the state descends; 0 for none. One that contains
-            divergence reports does not count: it was stored after a majority had outvoted them.
+        copied_at: Position up to which the state may come from a store, also through a restart; 0 for none. A snapshot
+            that contains divergence reports does not count: it was stored after a majority had outvoted them.
         is_refused: Whether the service may not begin with this code, whose snapshot would only hinder the next one.
         unseen: Anchors of the snapshots ahead of the kernel's start, until the log has shown these frames.
         applying: The last frames that the kernel was given, and their position.
@@ -257,10 +257,10 @@ class ReplicaSnapshots:
         self._loaded, self.unseen = loaded.anchor, self.directory.anchors_behind(loaded.kernel.position)
         self._migrations[loaded.kernel.epoch] = max(loaded.migrations, self._count_migrations())
         self.is_of_own_build |= self.build.has(loaded.build) and not self.code.names_other_code
-        if loaded.kernel.position < self.copied_at:
-            self.copied_at = Position(0)
+        if loaded.kernel.reported and loaded.kernel.position == self.directory.copied_at():
+            self.directory.forget_copies(before=loaded.kernel.position + 1)
+        self.copied_at = min(self.directory.copied_at(), loaded.kernel.position)
         if loaded.is_fetched:
-            self.copied_at = Position(0) if loaded.kernel.reported else loaded.kernel.position
             self.markers.secure(loaded.kernel.epoch)
         return loaded.kernel
 
