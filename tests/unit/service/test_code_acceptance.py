@@ -403,6 +403,27 @@ def test_an_election_does_not_end_the_wait_for_the_digest(bank):
     assert is_refused(bank.replicas[11].program.error)
 
 
+@pytest.mark.parametrize("replicas", [1, 2])
+@pytest.mark.parametrize("is_ended", [False, True])
+def test_a_silent_replica_counts_as_ended_only_once_the_leader_has_lost_it(bank, replicas, is_ended):
+    bank.options["replicas"] = replicas
+    bank.start(Points, 10)
+    bank.cluster.run(1.5)
+    bank.pause(10)
+    bank.deposit(100)
+    new = bank.start(SamePoints if is_ended else DoublePoints, 11, may_fail=True)
+    bank.cluster.run(20 * PATIENCE_S)
+    assert new.mode is Mode.CHECKING and new.obstacle
+    if is_ended:
+        bank.kill(10)
+        bank.cluster.run_until(lambda: new.mode is Mode.RUNNING, PATIENCE_S)
+        assert not new.obstacle
+    else:
+        bank.pause(10, is_paused=False)
+        bank.cluster.run_until(lambda: bank.replicas[11].program.error)
+        assert is_refused(bank.replicas[11].program.error)
+
+
 def test_the_time_of_the_others_begins_when_the_marker_is_in_the_log(bank):
     bank.start(Points, 10)
     bank.cluster.run(1.5)

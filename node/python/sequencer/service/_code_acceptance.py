@@ -5,8 +5,8 @@ behind those, so at the end of the log:
 
 1. A check that has compared too little begins again at an earlier position: see `_check_extent`.
 2. The replica requests a marker, and waits for the digest that a running replica reports there.
-3. If none runs, or the service has halted, it uses the newest digest in the log, or in the snapshot that the previous
-   code has left. Nobody knows that position beforehand, so the kernel computes the log up to there once more.
+3. If the leader knows none, or the service has halted, it uses the newest digest in the log, or in the snapshot that
+   the previous code has left. Nobody knows that position beforehand, so the kernel computes the log up to there again.
 4. An unknown build that begins at a base in the middle of its epoch waits for as many live outputs as it has left out.
 5. Without a fresh digest, a message that only this code handles must lie in front of the newest one.
 6. An unknown build must have kept the methods with `@migrates`, as long as a replica without a snapshot needs them.
@@ -35,6 +35,7 @@ from sequencer.service._follower import Follower
 from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._mode import Mode, Stage
 from sequencer.service._query_check import QueryCheck
+from sequencer.service._running_replicas import RunningReplicas
 from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._switching._epoch_takeover import Restart
@@ -56,12 +57,12 @@ _LOG = logging.getLogger(__name__)
 PATIENCE_S: Final = 2.0
 """Time for another replica to report its digest, besides the time that this one has needed; doubled for each marker.
 
-Replicas may not ask the leader who else runs. So silence for this long means that nobody does, and clients wait.
+After it, the replica asks the leader who else runs. An earlier question could miss one that is reconnecting.
 """
 _MARKER_S_MAX: Final = 10.0
 """Time for a marker to reach this replica. The others cannot answer before that, so their time begins then."""
 _MARKERS_MAX: Final = 4
-"""Markers for replicas that answer clients and report no digest, for example because their state cannot be encoded."""
+"""Markers after which the patience grows no more, and the leader is asked although others answer clients."""
 _LOGGED_MAX: Final = 64
 _CAUGHT_UP: Final = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
 """Modes in which changed code can pass once it has caught up. Without a state, there is nothing to compare."""
@@ -87,6 +88,7 @@ class CodeAcceptance:
         self._snapshots = snapshots
         self._requests = requests
         self._queries = QueryCheck(requests.leader, settings, lambda: follower.kernel)
+        self._others = RunningReplicas(requests.leader, settings)
         self._logged: dict[Position, Progress] = {}
         """The last progress frames, by position of their state."""
         self._own: dict[Position, Progress] = {}
@@ -94,15 +96,17 @@ class CodeAcceptance:
         self._fresh_from: Position | None = None
         self._asked_at = Position(0)
         """Position of the kernel at the last request for a marker."""
-        self._has_run = self._is_heard = self._has_given_up = self._has_read_saved = False
+        self._has_run = self._is_heard = self._is_overdue = self._has_given_up = self._has_read_saved = False
         self._markers = self._term = 0
         self._asked_s = self._due_s = -math.inf
-        self._output_trouble = ""
+        self._output_trouble = self._digest_trouble = ""
 
     @property
     def trouble(self) -> str:
         """What the check waits for, with the next step, if that may last; otherwise empty."""
-        return self._output_trouble or ("" if self._has_given_up else self._queries.trouble)
+        if self._output_trouble or self._has_given_up:
+            return self._output_trouble
+        return self._queries.trouble or self._digest_trouble
 
     def read(self, frames: bytes, at: Position) -> None:
         """Note what other replicas have sent in a part of the log."""
@@ -156,6 +160,7 @@ class CodeAcceptance:
             is_in_doubt = bool(self._queries.trouble) and not self._has_fresh_digest
             if (is_in_doubt or not has_matched) and self._awaits_digest(now_s, term):
                 return
+            self._digest_trouble = ""
             if not has_matched and self._repeats_check():
                 return
             self._check_first_state()
@@ -242,8 +247,9 @@ class CodeAcceptance:
             self._snapshots.drop_unchecked()
             raise
         if self._queries.failures > failures:
-            # Only silence at another marker shows that the other replica has ended.
-            self._fresh_from, self._has_given_up, self._markers, self._due_s = None, False, 0, -math.inf
+            # The other replica may have ended.
+            self._fresh_from, self._has_given_up = None, False
+            self._wait_anew()
         return is_pending
 
     def _looks_for_gained(self) -> bool:
@@ -329,28 +335,54 @@ class CodeAcceptance:
     def _awaits_digest(self, now_s: float, term: int) -> bool:
         """Request a marker if one is due; return False once no fresh digest can be had."""
         follower, kernel = self._follower, self._follower.kernel
-        may_have_others = self._settings.replicas != 1 and (self._has_run or follower.extent.start > 0)
+        may_have_others = self._has_run or follower.extent.start > 0
         # At a halt or a switch, no replica gets to a new marker.
         is_moving = follower.stage is Stage.APPLYING and kernel.stopped is None
         if self._has_given_up or not (may_have_others and is_moving and self._requests.may_mark):
             return False
         if term != self._term:
             # An election loses markers and digests, and silences all replicas.
-            self._term, self._markers, self._due_s = term, 0, -math.inf
-        if term == 0 or now_s < self._due_s:
+            self._term = term
+            self._wait_anew()
+        if term == 0:
             return True
-        # A replica that owes answers has shown that it can report a digest.
-        is_in_vain = self._markers == _MARKERS_MAX and not self._queries.trouble
-        if self._markers > 0 and (not self._is_heard or is_in_vain):
-            self._has_given_up = True
-            _LOG.warning("no other replica reports a digest, so only the log can check the changed code")
-            return False
+        if self._markers > 0 and now_s >= self._due_s:
+            self._is_overdue |= not self._is_heard or self._markers == _MARKERS_MAX
+        # A single replica has company only in a rolling restart, so it asks at once.
+        is_single = self._settings.replicas == 1 and self._fresh_from is None and not self._queries.trouble
+        if self._is_overdue or is_single:
+            if self._others.have_ended(now_s):
+                self._has_given_up = True
+                if self._is_overdue:
+                    _LOG.warning(
+                        "no other replica reports a digest, so only the log can check the changed code"
+                    )
+                return False
+            if self._others.numbers is None:
+                return True
+            if self._is_overdue:
+                self._note_silence(self._others.numbers)
+        if now_s < self._due_s:
+            return True
         _LOG.info("the changed code waits for a digest of a running replica")
         self._requests.request_marker()
         self._fresh_from = self._fresh_from or kernel.position
         self._asked_at, self._asked_s, self._due_s = kernel.position, now_s, now_s + _MARKER_S_MAX
         self._markers, self._is_heard = min(self._markers + 1, _MARKERS_MAX), False
         return True
+
+    def _wait_anew(self) -> None:
+        self._markers, self._due_s, self._is_overdue = 0, -math.inf, False
+        self._others.forget()
+
+    def _note_silence(self, numbers: list[int]) -> None:
+        was_waiting = bool(self._digest_trouble)
+        self._digest_trouble = (
+            f"This code waits for a digest of replica {' or '.join(map(str, numbers))}, which is connected and "
+            "reports none. Look at the log and the lag of that replica, or stop it."
+        )
+        if not was_waiting:
+            _LOG.warning("%s", self._digest_trouble)
 
     def _read_saved(self) -> None:
         """Add the digest of the previous code's last snapshot, if the log has no later one, and no later skip."""
