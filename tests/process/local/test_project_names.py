@@ -126,5 +126,9 @@ def test_commands_take_the_names_of_the_project():
             expect(done.stderr)
             assert "wallets" in done.stderr
 
-        # A released command line keeps its service.
-        start("service run app:Purses", "service=purses")
+        # A second service would handle the same commands.
+        done = sequencer_here("service", "run", "app:Purses")
+        assert done.returncode
+        expect(done.stderr)
+        assert [one.name for one in cluster.admin.services()] == ["wallets"]
+        start("service run app:Purses --name purses", "service=purses")

@@ -16,7 +16,7 @@ from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.secondary_option import SecondaryOption, wait_at_secondary
 from sequencer.cli.service.options import PreviousOption, ServiceOptions, name_of, policy_of
-from sequencer.cli.service.selection import registered_name, service_entry
+from sequencer.cli.service.selection import check_not_listed_otherwise, registered_name, service_entry
 from sequencer.node.config import Idle
 from sequencer.node.logs import LogLevel, logging_failure, start_logging
 from sequencer.types import service_id
@@ -324,6 +324,8 @@ def run(
     name = name_of(name, options.service_id) if is_named else default_name(code.machines)
     # Outside a project, a script with --name may start a canary before its service.
     is_looked_up = isinstance(versions, _CanaryVersions) and secondary_of is None
+    if not (is_named or is_looked_up):
+        check_not_listed_otherwise(machines, name)
     if is_looked_up and options.service_id is None and (listed or not is_named):
         name = registered_name(
             Admin(connection), [name] if is_named or listed is None else [name, listed.name]
@@ -393,9 +395,7 @@ def run(
         _LOG.info(
             "%s seems to emit schema %d; if clients send it, add --client-schema", doubtful[schema], schema
         )
-    if not is_named and listed is not None and listed.name != name:
-        _LOG.warning("pyproject.toml lists this code as %s; to run that service, write its name", listed.name)
-    elif not is_named and name == default_name(code.machines):
+    if not is_named and name == default_name(code.machines):
         _LOG.info("the service is named after its first state machine; change the name with --name")
     run_until_signal(
         settings,

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from sequencer._problems import Problem, Step
-from sequencer._project import ServiceEntry, listed_service
+from sequencer._project import ServiceEntry, listed_service, read_project
 from sequencer.admin import Admin
 from sequencer.errors import ConfigError, FailedError, SequencerError
 from sequencer.types import service_id
@@ -25,6 +25,31 @@ def service_entry(words: Sequence[str]) -> ServiceEntry:
     if entry is None:
         raise ConfigError(f"{text} Write module:Class.", path="machines")
     return entry
+
+
+def check_not_listed_otherwise(entrypoints: Sequence[str], name: str) -> None:
+    """Refuse a name that is derived from a class, if the project runs one of these classes under another one.
+
+    Neither name is a safe guess: the cluster may have a service with either, and both would handle the same messages.
+
+    Raises:
+        ConfigError: It does.
+    """
+    try:
+        services = read_project().services
+    except ConfigError:
+        return
+    listed = [one.name for one in services if set(one.entrypoints) & set(entrypoints)]
+    if listed and name not in listed:
+        text = (
+            f"pyproject.toml lists this code as service {listed[0]}, but this command would run it as {name}."
+        )
+        steps = (
+            Step("To run the listed service, use {command}.", "service run", (listed[0],)),
+            Step(f"If the cluster has it as {name}, add --name {name}."),
+        )
+        facts = {"service": name, "listed": listed}
+        raise Problem("listed_otherwise", text, facts, steps).error(ConfigError, path="machines")
 
 
 def registered_name(admin: Admin, names: Sequence[str]) -> str:
