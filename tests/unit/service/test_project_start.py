@@ -1,9 +1,10 @@
 """A project starts as a whole: its first replica announces all names, before anything of the project enters the log."""
 
 import pytest
+from sequencer._problems import problem_of
 from sequencer._project import names_that_start_with
 from sequencer.admin import Admin
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, RejectedError
 from support.machines.bank import Bank, Till
 from support.stepped.cluster import SteppedCluster
 
@@ -67,8 +68,26 @@ def test_a_service_that_has_run_announces_nothing(tmp_path):
     assert run(bank, **PROJECT) == (set(), set())
 
 
-def test_a_cluster_without_announcements_still_runs_the_service(tmp_path):
-    assert run(new_bank(tmp_path, cluster_version=3), **PROJECT) == (set(), set())
+def test_a_cluster_without_announcements_runs_a_project_only_after_the_advised_finalization(tmp_path):
+    bank = new_bank(tmp_path, cluster_version=3)
+    with pytest.raises(RejectedError) as raised:
+        run(bank, **PROJECT)
+    problem = problem_of(raised.value)
+    assert (problem.code, problem.steps[0].command) == ("not_announced", "finalize")
+    assert not bank.cluster.status().services
+    Admin(bank.cluster.connection, bank.cluster.environment).finalize()
+    assert run(bank, **PROJECT) == ({"books"}, {"hooks"})
+
+
+def test_a_cluster_without_announcements_still_runs_a_service_that_starts_alone(tmp_path):
+    assert run(new_bank(tmp_path, cluster_version=3)) == (set(), set())
+
+
+def test_a_replica_that_may_not_announce_ends_before_the_registration(tmp_path):
+    bank = new_bank(tmp_path)
+    with pytest.raises(RejectedError) as raised:
+        run(bank, role="client", **PROJECT)
+    assert problem_of(raised.value).code == "not_announced" and not bank.cluster.status().services
 
 
 def test_the_names_are_those_of_the_list_unless_a_table_has_its_own(tmp_path, monkeypatch):
@@ -78,6 +97,8 @@ def test_the_names_are_those_of_the_list_unless_a_table_has_its_own(tmp_path, mo
     assert names_that_start_with("till") == (("till", "books", "audit"), ("hooks",))
     assert names_that_start_with("books") == (("audit",), ())
     assert names_that_start_with("stranger") == ((), ())
+    (tmp_path / "pyproject.toml").write_text(LIST.replace('{services = ["audit"]}', "{}"))
+    assert names_that_start_with("books") == ((), ())
     with pytest.raises(ConfigError) as raised:
         names_that_start_with("audit")
     assert raised.value.path == "tool.sequencer.services.audit"

@@ -10,7 +10,6 @@ Invariant: a replica registers its service only when the log knows all names. It
 follows a crashed one repeats the announcement.
 """
 
-import logging
 import math
 from typing import Final
 
@@ -22,12 +21,19 @@ from sequencer.service._leader._leader import Leader, Reply, Request
 from sequencer.service._settings import ServiceSettings
 from sequencer.types import service_id
 
-_LOG = logging.getLogger(__name__)
 _ASK_AGAIN_S: Final = 0.5
 _NAMES_PER_RECORD: Final = 15
 """A name has at most 64 bytes, and a record has room for 1,024."""
-_IMPOSSIBLE: Final = frozenset({"not_finalized", "not_permitted", "reserved_kind"})
-"""Refusals of an older cluster, and of a sender that has lost the race for the registration or may not register."""
+_FINALIZE: Final = (
+    Step("Upgrade all members, and run {command}.", "finalize"),
+    Step("If the other programs have all run before, add `startsWith = {}` to this service's table instead."),
+)
+_PERMIT: Final = (
+    Step("Upgrade all members, and give this replica the role operator or the permission `run`."),
+    Step("Or let an administrator announce the names", "service expect"),
+)
+_STEPS: Final = {"not_finalized": _FINALIZE, "not_permitted": _PERMIT, "reserved_kind": _PERMIT}
+_RENAME: Final = (Step("Correct the names in pyproject.toml, or announce the right ones", "service expect"),)
 
 
 class ProjectAnnouncement:
@@ -36,6 +42,7 @@ class ProjectAnnouncement:
     def __init__(self, leader: Leader, settings: ServiceSettings) -> None:
         self._request = Request(leader, self._on_reply)
         self._name = settings.name
+        self._lookup = 0, lookup_request("service", str(service_id(settings.name)))
         self._due_s = -math.inf
         others = [name for name in settings.with_services if name != settings.name]
         self._waiting: list[tuple[int, bytes]] = []
@@ -43,10 +50,10 @@ class ProjectAnnouncement:
         if others or settings.with_readers:
             names = [*others, settings.name]
             groups = (names[at : at + _NAMES_PER_RECORD] for at in range(0, len(names), _NAMES_PER_RECORD))
-            self._waiting.append((0, lookup_request("service", str(service_id(settings.name)))))
+            self._waiting.append(self._lookup)
             self._waiting += announcements((), settings.with_readers) if settings.with_readers else ()
             self._waiting += (record for group in groups for record in announcements(group, ()))
-        self._is_looked_up = False
+        self._is_looked_up = self._was_refused = False
 
     @property
     def is_settled(self) -> bool:
@@ -64,7 +71,7 @@ class ProjectAnnouncement:
         """Process a reply.
 
         Raises:
-            RejectedError: The cluster refuses one of the names.
+            RejectedError: The cluster refuses the announcement, so a program that starts later could miss outputs.
         """
         if reply.get("is_retryable"):
             self._due_s = now_s + _ASK_AGAIN_S
@@ -74,14 +81,13 @@ class ProjectAnnouncement:
         self._is_looked_up, self._due_s = True, now_s
         if kind is None:
             self._waiting = [] if reply.get("is_known") else self._waiting[1:]
-        elif kind in _IMPOSSIBLE:
-            self._waiting = []
-            facts = {"why": reply["message"]}
-            _LOG.warning("this replica cannot announce the names of its project", extra={"facts": facts})
+        elif kind in ("not_permitted", "reserved_kind") and not self._was_refused:
+            # Another replica may have registered the service meanwhile, which ends the permission.
+            self._waiting.insert(0, self._lookup)
+            self._is_looked_up, self._was_refused, self._due_s = False, True, now_s + _ASK_AGAIN_S
         else:
             text = f"Service {self._name} was not registered: its project cannot be announced: {reply['message']}."
-            step = Step("Correct the names in pyproject.toml, or announce the right ones", "service expect")
-            raise Problem("not_announced", text, {"service": self._name}, (step,)).error(
+            raise Problem("not_announced", text, {"service": self._name}, _STEPS.get(kind, _RENAME)).error(
                 RejectedError, kind=kind
             )
         if self._waiting:
