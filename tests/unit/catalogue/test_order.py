@@ -62,3 +62,16 @@ def test_an_order_is_found_if_there_is_one_and_otherwise_the_reason_is_named():
         assert not release_order(new, catalogue, accepted=range(3)).stuck
         results["refused" if order.refused else "cycle" if order.cycle else max(numbers.values())] += 1
     assert results.keys() == {"refused", "cycle", 1, 2, 3}, results
+
+
+def test_a_service_removes_a_field_only_after_the_gateway_that_sends_it():
+    def both(*fields):
+        form = describe(defstruct("Pay", [("cents", int), *fields]))
+        uses = {("service", "till"): Use.HANDLES, ("gateway", "api"): Use.EMITS}
+        return [Part(*name, (Entry(1, 1, use, form),)) for name, use in uses.items()]
+
+    catalogue, (till, api) = Catalogue(tuple(both(("currency", str, "EUR")))), both()
+    turns = release_order([till, api], catalogue).turns
+    assert [(one.number, one.program) for one in turns] == [(1, "gateway api"), (2, "service till")]
+    order = release_order([till], catalogue)
+    assert (order.stuck, [one.field for one in order.refused]) == (("service till",), ["Pay.currency"])

@@ -13,7 +13,7 @@ from functools import reduce
 from msgspec import Struct
 from msgspec.structs import replace
 
-from sequencer.catalogue.contract import Conflict, activated, conflicts
+from sequencer.catalogue.contract import Conflict, activated, conflicts, lost_fields
 from sequencer.catalogue.values import Catalogue, Part
 
 CYCLE_ADVICE = "Change one direction per release: keep one of these messages as it is until the next one."
@@ -54,12 +54,12 @@ def release_order(new: Sequence[Part], catalogue: Catalogue, accepted: Collectio
     waiting, now = {str(one): one for one in new}, catalogue
     turns: dict[str, Turn] = {}
     while True:
-        present = {name: conflicts(part, now) for name, part in waiting.items()}
+        present = {name: _obstacles(part, now) for name, part in waiting.items()}
         found = {name: [one for one in its if one.schema not in accepted] for name, its in present.items()}
         if not (free := [name for name in waiting if not found[name]]):
             break
         name = min(free, key=lambda it: sum(one.other in waiting for one in present[it]))
-        first = conflicts(waiting[name], catalogue)
+        first = _obstacles(waiting[name], catalogue)
         waits = tuple(one for one in first if one.other in turns and one not in present[name])
         number = 1 + max((turns[one.other].number for one in waits), default=0)
         turns[name], now = Turn(number, name, waits, tuple(present[name])), activated(waiting.pop(name), now)
@@ -91,6 +91,10 @@ def standing_conflicts(catalogue: Catalogue, parts: Iterable[Part]) -> list[Conf
             part, replace(catalogue, parts=tuple(it for it in catalogue.parts if it is not part))
         )
     ]
+
+
+def _obstacles(part: Part, catalogue: Catalogue) -> list[Conflict]:
+    return conflicts(part, catalogue) + (lost_fields(part, catalogue) if part.kind == "service" else [])
 
 
 def _awaited(name: str, edges: dict[str, list[Conflict]]) -> list[str]:
