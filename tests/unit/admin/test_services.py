@@ -11,7 +11,7 @@ from sequencer.admin import Admin, ClusterStatus, NodeReport, judge_services
 from sequencer.cli.app import run
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.status import headlines
-from sequencer.errors import FailedError, UnavailableError
+from sequencer.errors import FailedError, SubscriptionEndedError, UnavailableError
 from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.service import open_replica
 from support.expected import expect
@@ -49,6 +49,24 @@ def test_a_deleted_service_is_listed_until_its_last_replica_is_gone(bank, admin)
         assert [one.name for one in judge_services(admin.leader())] == [name]
     admin.service(SERVICE).delete()
     assert admin.services() == judge_services(admin.leader()) == []
+
+
+@pytest.mark.parametrize("number", [1, 2], ids=["stale", "empty"])
+def test_a_deleted_service_does_not_return_without_the_log_that_it_has_missed(bank, admin, number):
+    bank.frames_per_event = None
+    with bank.replica(Till, 1) as host:
+        bank.run(host, seconds=2)
+        bank.deposit(5)
+        bank.run(host)
+        host.save()
+    bank.deposit(7)
+    floor = bank.cluster.end_segment()
+    admin.service(SERVICE).delete()
+    bank.cluster.trim(floor)
+    bank.deposit(1)
+    with pytest.raises(SubscriptionEndedError), bank.replica(Till, number) as host:
+        bank.run(host, seconds=5)
+    assert admin.service(SERVICE).status().is_deleted
 
 
 def test_the_id_of_another_service_is_refused(bank, admin):

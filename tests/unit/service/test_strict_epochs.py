@@ -80,6 +80,7 @@ def test_a_service_becomes_strict_at_its_first_switch_after_the_finalization(mak
     bank.deposit(1)
     assert wait_for_answers(bank, 3) == [1, UNDECODABLE, 2]
     assert till.health().is_strict and codes(till) == ["inputs_dropped", "inputs_unhandled"]
+    assert till.status().rules == Rules.EXACT
     assert [one.facts["count"] for one in till.health().warnings] == [2, 1]
     for number in (20, 21):
         bank.restart(number, loses_disk=number == 21)
