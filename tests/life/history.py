@@ -373,6 +373,7 @@ class History(Player):
             # Some ways out have a condition, such as a canary that corrects the code. The first one has none.
             for words in dice.choice(ways[: 1 if attempt > 2 else None]) if ways else ():
                 self._follow(words)
+            self._corrected = None
             self._check()
         else:
             raise Violation("advice works", "the service does not answer after ten rounds of advice")

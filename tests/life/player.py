@@ -47,6 +47,8 @@ class Player:
         self.site = make_site(self)
         self._ambushes, self._is_ambushing, self._surprises, self._frozen = [], False, 0, []
         self._deployed_at, self._halted_at, self._is_plain, self._unlisted = 0, None, True, set()
+        self._corrected = None
+        """Corrected code for the advice that is being followed; all its replicas get the same."""
         self._had_timers = False
 
     def play(self, steps):
@@ -145,7 +147,10 @@ class Player:
             return found[-1]
         if self.log.awaits_end or version == self.log.runner(self.releases).version:
             return next(one for one in reversed(self.releases) if one.version == version)
+        if self._corrected is not None and self._corrected.version == version:
+            return self._corrected
         self.releases.append(next_release(self.active, "corrected", version, self.releases))
+        self._corrected = self.releases[-1]
         self.canary, self._is_plain, self._deployed_at = self.releases[-1], True, self.log.end
         self.site.remove(version)
         return self.canary
