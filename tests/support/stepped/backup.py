@@ -38,10 +38,11 @@ class Backup:
         """Return the connection to the cluster, with these stores."""
         return dataclasses.replace(self.cluster.connection, stores=tuple(map(self.url, stores)))
 
-    def restore(self):
-        """Replace the node by one that is restored from the store `regular`."""
+    def restore(self, *names, **options):
+        """Replace the node by one that is restored from some stores, by default from `regular`."""
         cluster, uuid, directory = self.cluster, UUID(int=3), self.directory / "node"
-        restored = restore_cluster([ObjectStore(self.url("regular"))], cluster=str(uuid))
+        stores = [ObjectStore(self.url(one), environment=cluster.environment) for one in names or ["regular"]]
+        restored = restore_cluster(stores, cluster=str(uuid), **options)
         config = msgspec.structs.replace(cluster.config, cluster=uuid)
         init_restored_node(msgspec.structs.replace(config, directory=str(directory)), restored.snapshot)
         cluster.put_disk({one.name: one.read_bytes() for one in (directory / "log").iterdir()}, config)

@@ -14,6 +14,7 @@ from sequencer.errors import ConfigError, RejectedError, UnavailableError
 from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.object_store import ObjectStore
 from support.environment import outage
+from support.logs.stored import DEAD
 from support.stepped.backup import Backup
 
 STORES = ("one", "two")
@@ -181,3 +182,61 @@ def test_only_a_logged_consent_goes_on_without_a_store_and_it_counts_once(site, 
     cluster.kill_node()
     come_back(site)
     assert refusal(site) == "site_fenced"
+
+
+def restored(site, **options):
+    """Let a replacement of the site act without an archiver, and stop it."""
+    site.restore(*STORES, **DEAD, **options)
+    site.cluster.requester.publish(b"message")
+    site.cluster.run(2 * SILENCE_S)
+    site.cluster.start_node()
+    site.cluster.requester.publish(b"an idle site is not silent")
+    site.cluster.kill_node()
+
+
+def replace(site, *names, cluster=None, source=None):
+    stores = [ObjectStore(site.url(one), environment=site.cluster.environment) for one in names]
+    restore_cluster(stores, cluster=cluster or str(uuid4()), source=source or site.uuid, **DEAD)
+
+
+@pytest.mark.parametrize("seen", ["all", "without the record", "emptied"])
+def test_a_restored_site_whose_archiver_has_never_run_does_not_act_behind_its_replacement(site, seen):
+    restored(site)
+    replace(site, "two")
+    if seen == "emptied":
+        empty(site, "two")
+    come_back(site, 0)
+    assert refusal(site) == "site_fenced"
+    site.start(*STORES[: 1 if seen == "without the record" else 2])
+    site.cluster.run(2 * SILENCE_S)
+    assert (refusal(site), consents(site)) == ("replaced" if seen == "all" else "site_fenced", [])
+
+
+def test_a_restored_site_goes_on_once_the_stores_of_its_restore_have_answered(site):
+    restored(site, skipped=[site.url("two")])
+    come_back(site)
+    with outage(Path(site.directory / "two")):
+        site.start("two", "one")
+        at = site.cluster.requester.publish(b"message")
+        site.wait_for_hold("one", at)
+    assert consents(site) == [""]
+
+
+@pytest.mark.parametrize("lost", [STORES[:1], STORES], ids=["one", "all"])
+def test_a_restored_site_goes_on_without_a_store_of_its_restore_only_by_consent(site, lost):
+    restored(site)
+    empty(site, *lost)
+    come_back(site)
+    site.start(*STORES)
+    assert refusal(site) == "site_fenced"
+    activate(site, *STORES, skipped=[site.url(one) for one in lost])
+    site.cluster.requester.publish(b"message")
+    assert consents(site) == [" ".join(map(site.url, lost))]
+
+
+def test_a_founder_does_not_begin_behind_the_replacement_of_its_cluster(site):
+    replace(site, *STORES, cluster=(first := str(uuid4())))
+    replace(site, *STORES, source=first)
+    with pytest.raises(ConfigError) as raised:
+        replace(site, *STORES, cluster=first)
+    assert problem_of(raised.value).code == "replacement_finished"

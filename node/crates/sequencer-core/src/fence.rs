@@ -6,7 +6,8 @@
 //!    members can be repaired.
 //! 3. A program reads all stores, and reports that none names a replacement. Only a recent report about the newest fence lifts it.
 //! 4. A healthy cluster needs a moment for that, so requests first wait. They are refused only after [`PATIENCE_NS`].
-//! 5. Copies, drills and closed clusters get no fence, and a restored cluster begins without one.
+//! 5. Copies, drills and closed clusters get no fence, and a restored cluster begins without one. Until its archiver names a store, its hold without a
+//!    name stands for the stores of the restore.
 //!
 //! Invariant: in a cluster with stores, each prefix of the log that reaches beyond a silence contains its fence. A new leader's first frame therefore keeps
 //! the time from before the silence. So no crash or election loses a fence.
@@ -38,15 +39,17 @@ impl Core {
     /// Whether a silence puts up a fence.
     pub(crate) fn is_guarded(&self) -> bool {
         let retention = self.ledger.retention();
+        let has_stores_of_restore = retention.archived.is_some() && !retention.restores.is_empty();
         self.ledger.version() >= ClusterVersion::FENCE
-            && !retention.stores.is_empty()
+            && (!retention.stores.is_empty() || has_stores_of_restore)
             && !retention.are_gateways_off()
     }
 
     /// Whether a leadership that begins now follows a silence. A clock that is far behind the log cannot rule that out.
     pub(crate) fn follows_silence(&self) -> bool {
         let silent_ns = self.clock.last_ns().saturating_sub(self.last_frame_ns);
-        silent_ns.max(self.clock.ahead_ns()) >= SILENCE_NS && self.is_guarded()
+        let has_begun = self.ledger.retention().restores.last().is_none_or(|it| it.is_recorded);
+        silent_ns.max(self.clock.ahead_ns()) >= SILENCE_NS && has_begun && self.is_guarded()
     }
 
     /// Begins to watch for pauses of a new leader.

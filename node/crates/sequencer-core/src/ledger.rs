@@ -394,7 +394,9 @@ impl Ledger {
         self.members = None;
         self.fence = None;
         self.members_end = Position::START;
-        let archived = self.retention.archive_end().map(|_| start);
+        // The restored log may end before its first hold, and a fence needs one.
+        let has_stores = self.version >= ClusterVersion::FENCE || self.retention.archive_end().is_some();
+        let archived = has_stores.then_some(start);
         let mut restores = std::mem::take(&mut self.retention.restores);
         // Only the newest restore can still get its record.
         restores.iter_mut().for_each(|restore| restore.is_recorded = true);

@@ -8,9 +8,10 @@ with log again, but gives it this *mark* only while the cluster is not fenced. A
 
 Invariant: there is a report only if each store with a hold names no replacement, or a person has given that store up.
 One exception needs no person: a store that the cluster's own restore has skipped, until it has log of this cluster.
+While no store has a hold, the stores of the restore count. Each of them answers only with the origin of the cluster.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -22,6 +23,7 @@ from sequencer._records._switch_records import fitting_text
 from sequencer.backup._family import is_among
 from sequencer.backup._origin import read_origin
 from sequencer.backup._replacement import holder_of
+from sequencer.backup._store_names import store_name
 from sequencer.errors import ConfigError, CorruptionError, SequencerError
 from sequencer.object_store import ObjectStore
 
@@ -77,6 +79,16 @@ def fence_report(
         ConfigError: A store is not given, has been emptied, or names a replacement.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
+    ask = _ask_stores_with_holds if facts.stores else _ask_stores_of_restore
+    names = fitting_text(" ".join(ask(facts, stores, cluster, skipped)))
+    position = 0 if facts.fence is None else facts.fence.position
+    return encode_record("fence_lifted", fence=position, asked_ns=facts.now_ns, skipped=names)[2]
+
+
+def _ask_stores_with_holds(
+    facts: FenceFacts, stores: Sequence[ObjectStore], cluster: str, skipped: Collection[str]
+) -> list[str]:
+    """Return the names of the stores that a person has given up, if all others name no replacement."""
     given_up = [one.store for one in facts.stores if any(is_among(url, [one.store]) for url in skipped)]
     excused, failures = set[str](), list[tuple[_Hold, SequencerError]]()
 
@@ -89,7 +101,7 @@ def fence_report(
         if hold.store in given_up or not counts(hold):
             continue
         try:
-            store = _require_unreplaced(hold, stores, cluster)
+            store = _require_unreplaced(hold.store, stores, cluster, is_marked if hold.has_log else None)
             if not all(one.has_log for one in facts.stores):
                 with suppress(CorruptionError):
                     excused.update(origin.skipped if (origin := read_origin(store, cluster)) else ())
@@ -99,31 +111,62 @@ def fence_report(
         # fault: silent-store-lifts-the-fence
         if counts(hold):
             raise failure
-    position = 0 if facts.fence is None else facts.fence.position
-    names = fitting_text(" ".join(given_up))
-    return encode_record("fence_lifted", fence=position, asked_ns=facts.now_ns, skipped=names)[2]
+    return given_up
 
 
-def _require_unreplaced(hold: _Hold, stores: Sequence[ObjectStore], cluster: str) -> ObjectStore:
-    store = next((one for one in stores if is_among(one, [hold.store])), None)
+def _ask_stores_of_restore(
+    _facts: FenceFacts, stores: Sequence[ObjectStore], cluster: str, skipped: Collection[str]
+) -> list[str]:
+    """As `_ask_stores_with_holds`, for a restored cluster whose archiver has not run."""
+    origin, failure = None, None
+    for store in stores:
+        try:
+            origin = origin or read_origin(store, cluster)
+        except SequencerError as error:
+            # The restore may have skipped this store.
+            failure = error
+    if origin is None and not skipped:
+        raise failure or _unanswered(cluster, None, "none of the given stores has its origin")
+    for name in origin.stores if origin and origin.stores else map(store_name, stores):
+        if not any(is_among(url, [name]) for url in skipped):
+            _require_unreplaced(name, stores, cluster, _has_origin if origin else None)
+    return list(map(store_name, skipped))
+
+
+def _has_origin(store: ObjectStore, cluster: str) -> bool:
+    return read_origin(store, cluster) is not None
+
+
+def _require_unreplaced(
+    name: str,
+    stores: Sequence[ObjectStore],
+    cluster: str,
+    is_whole: Callable[[ObjectStore, str], bool] | None,
+) -> ObjectStore:
+    store = next((one for one in stores if is_among(one, [name])), None)
     # fault: fence-ignores-the-replacement
     by = None if store is None else holder_of(store, cluster)
     if by is not None:
-        text = f"{hold.store} says that cluster {by} replaces cluster {cluster}."
+        text = f"{name} says that cluster {by} replaces cluster {cluster}."
         step = Step("Use that cluster.")
         raise Problem("cluster_replaced", text, {"cluster": cluster}, (step,)).error(
             ConfigError, path="store"
         )
-    if store is None or (hold.has_log and not is_marked(store, cluster)):
-        why = "this program does not have it" if store is None else "it has lost what it had of the cluster"
-        text = f"Cluster {cluster} is fenced until {hold.store} has answered, but {why}."
-        steps = (
-            Step("Give that store to the archiver, and check that its disk is mounted."),
-            Step(
-                "If it is lost, and no other site has taken over, run {command} with the other stores.",
-                "backup activate",
-                ("--skip-store", hold.store),
-            ),
-        )
-        raise Problem("site_fenced", text, {"store": hold.store}, steps).error(ConfigError, path="store")
+    if store is None:
+        raise _unanswered(cluster, name, "this program does not have it")
+    if is_whole is not None and not is_whole(store, cluster):
+        raise _unanswered(cluster, name, "it has lost what it had of the cluster")
     return store
+
+
+def _unanswered(cluster: str, name: str | None, why: str) -> ConfigError:
+    text = f"Cluster {cluster} is fenced until {name or 'each store of its restore'} has answered, but {why}."
+    steps = (
+        Step("Give that store to the archiver, and check that its disk is mounted."),
+        Step(
+            "If it is lost, and no other site has taken over, run {command} with the other stores.",
+            "backup activate",
+            ("--skip-store", name or "URL"),
+        ),
+    )
+    return Problem("site_fenced", text, {"store": name}, steps).error(ConfigError, path="store")

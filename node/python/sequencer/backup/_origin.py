@@ -56,6 +56,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a replacement has found the frame that closes the ancestor."""
     skipped: tuple[str, ...] = ()
     """Stores that a person has told the restore to do without."""
+    stores: tuple[str, ...] = ()
+    """Stores that the restore has used; empty up to release 0.4.0."""
 
     @property
     def is_branch(self) -> bool:

@@ -31,6 +31,7 @@ from sequencer.backup._replacement import (
 )
 from sequencer.backup._restorable import StoredCluster
 from sequencer.backup._salvage_notes import SalvageNotes
+from sequencer.backup._store_names import store_name
 from sequencer.backup._stored_anchors import require_one_history
 from sequencer.errors import (
     ConfigError,
@@ -178,6 +179,7 @@ class Restore:
             ancestor_time_ns=last.time_ns if last.position >= found.end else None,
             is_ancestor_closed=found.is_closed,
             skipped=self.skipped,
+            stores=tuple(map(store_name, in_write_order(self.stores))),
         )
         origin = create_origin(in_write_order(self.stores)[0], self.cluster, wanted)
         return origin, snapshot if origin.state == wanted.state else None

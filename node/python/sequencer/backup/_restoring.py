@@ -30,6 +30,7 @@ from sequencer.backup._family import in_write_order, is_among
 from sequencer.backup._log_archive import log_archives
 from sequencer.backup._origin import Origin, create_origin, read_origin, with_fixed_origin
 from sequencer.backup._points import LogPoint, time_of, write_time
+from sequencer.backup._replacement import require_withdrawable
 from sequencer.backup._restore_steps import Restore, existing_origin, other_folders
 from sequencer.backup._store_names import store_name
 from sequencer.errors import (
@@ -152,6 +153,10 @@ def restore_cluster(
             path="cluster",
         )
     else:
+        # A restored cluster begins without a fence, so it must not begin behind its own replacement.
+        with _reading(stores):
+            for store in stores:
+                require_withdrawable(store, cluster, withdraws=False)
         on_checked()
     with _writing():
         _spread(lacking, cluster, origin)

@@ -251,7 +251,7 @@ class Retention(Struct, frozen=True, kw_only=True):
         names = [one.store for one in self.stores]
         text = (
             "This cluster has stood still. It takes no messages and answers no queries until its stores confirm that "
-            f"no other site has taken over: {', '.join(names)}."
+            f"no other site has taken over: {', '.join(names) or 'those of its restore'}."
         )
         steps = (
             Step("Make sure that its archiver runs, and can read these stores."),

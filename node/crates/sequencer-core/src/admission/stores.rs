@@ -69,6 +69,10 @@ impl Core {
 
     fn check_new_store(&self, name: &str) -> Result<(), Refusal> {
         check_range("bytes of the store's name", name.len() as u64, 1, TEXT_BYTES_MAX as u64)?;
+        if self.ledger.retention.stores.is_empty() {
+            // The first name would take the place of the stores of the restore, for which a fence waits.
+            self.check_stores_dispensable()?;
+        }
         if self.ledger.retention.stores.len() >= STORES_MAX {
             return Err(Refusal::TooManyStores { limit: STORES_MAX });
         }
