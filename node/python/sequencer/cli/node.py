@@ -40,8 +40,8 @@ def node(
         bool,
         typer.Option(
             "--init",
-            help="Create a new log if the directory has none. Use it only for a node that has never "
-            "run: a node that lost its data needs a new id and a new data UUID.",
+            help="Create a new log if the directory has none. The node first asks its peers, and refuses if it has run "
+            "before: a node that lost its data needs a new id and a new data UUID.",
             envvar="SEQUENCER_INIT",
         ),
     ] = False,
@@ -124,6 +124,7 @@ def node(
     start_logging({"node": settings.node}, level=log_level)
     _check_secrets(settings)
     # Import the admin endpoint's libraries only here: they load slowly, and other commands do not need them.
+    from sequencer.node.known_members import require_new_member
     from sequencer.node.process import NodeEndedError, run_node
 
     # A later member gets its log from the leader.
@@ -161,6 +162,8 @@ def node(
                 describe=describe,
             )
         elif init and (restore is None or not is_founder):
+            if not is_initialised(settings):
+                require_new_member(settings, describe)
             init_node(settings)
 
     try:

@@ -289,6 +289,13 @@ class Readiness(Struct, frozen=True, kw_only=True):
         ),
     ] = None
     restore: Annotated[RestoreStep | None, Meta(description="Null unless the node restores a backup.")] = None
+    known_members: Annotated[
+        tuple[str, ...],
+        Meta(
+            description="A digest of the data UUID of each other member that has ever connected to this node. Such a "
+            "member refuses to create a new log."
+        ),
+    ] = ()
 
 
 class ReaderOrder(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -84,12 +84,13 @@ def get_health(surface: Surface) -> Answer:
 
 def get_readiness(surface: Surface) -> Answer:
     """Request the node's current state."""
+    known = surface.known_members()
     try:
         status = read_status(surface.node)
     except UnavailableError as error:
         problem = problem_of(error)
         restore = RestoreStep(**problem.facts) if problem.code == "restoring" else None
-        readiness = Readiness(is_ready=False, reason=str(error), restore=restore)
+        readiness = Readiness(is_ready=False, reason=str(error), restore=restore, known_members=known)
         return Answer(readiness, HTTPStatus.SERVICE_UNAVAILABLE)
     leader = "no leader" if status.leader is None else f"leader {status.leader}"
     state = f"{status.role}, {leader}, {'caught up' if status.is_caught_up else 'not caught up'}"
@@ -97,6 +98,7 @@ def get_readiness(surface: Surface) -> Answer:
         is_ready=is_ready(status),
         reason=f"Node {status.node}: {state}.",
         cluster_digest=cluster_digest(status.cluster),
+        known_members=known,
     )
     return Answer(readiness, HTTPStatus.OK if readiness.is_ready else HTTPStatus.SERVICE_UNAVAILABLE)
 

@@ -46,6 +46,8 @@ class Surface:
     """Returns the admin endpoint of a member, given its id and its address."""
     secondary: Callable[[], SecondaryStatus | None] = lambda: None
     """Returns the status of a member that waits at a secondary site."""
+    known_members: Callable[[], tuple[str, ...]] = tuple
+    """Returns the digests of `KnownMembers`."""
     sleep: Callable[[float], object] = time.sleep
 
 

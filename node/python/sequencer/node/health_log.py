@@ -38,6 +38,7 @@ class Watch:
 
     Args:
         evidence: Gets each status, for the verdicts on performance.
+        on_status: Gets each status, too.
 
     Attributes:
         status: Last status of the node; None before the first response.
@@ -48,9 +49,11 @@ class Watch:
         node: NativeNode,
         *,
         evidence: Evidence | None = None,
+        on_status: Callable[[NodeStatus], None] = lambda _status: None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.evidence = evidence
+        self._on_status = on_status
         self._node = node
         self._clock = clock
         self._heard_at_s = clock()
@@ -87,6 +90,7 @@ class Watch:
         for change in changes(self.status, status):
             logger.log(change.level, change.message, extra={"facts": change.facts})
         self.status = status
+        self._on_status(status)
         if self.evidence is not None:
             self.evidence.add(status)
 

@@ -40,6 +40,7 @@ from sequencer.node.config_check import split_address
 from sequencer.node.config_file import config_to_json, read_admin_token, read_first_version
 from sequencer.node.evidence import Evidence
 from sequencer.node.health_log import Watch
+from sequencer.node.known_members import KnownMembers
 from sequencer.node.lifelines import serve_lifelines
 from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.native import NativeNode
@@ -204,7 +205,9 @@ async def serve(
         NodeEndedError: The node stopped without a request.
     """
     opening = Opening()
-    watch = Watch(opening, evidence=Evidence(opening, reserve_bytes=config.limits.reserve_bytes))
+    known = KnownMembers(Path(config.directory))
+    evidence = Evidence(opening, reserve_bytes=config.limits.reserve_bytes)
+    watch = Watch(opening, evidence=evidence, on_status=known.note)
     collector = NodeCollector(
         status=lambda: _status_or_none(watch),
         counters=lambda: {} if opening.secondary else _counters_or_none(config.directory),
@@ -219,6 +222,7 @@ async def serve(
         describe=lambda: _describe(config, access),
         admin_endpoint_of=lambda member, address: admin_endpoint_of(config, member, address),
         secondary=lambda: opening.secondary,
+        known_members=lambda: known.digests,
     )
     async with contextlib.AsyncExitStack() as stack:
         if admin_socket is not None:

@@ -11,6 +11,7 @@ from sequencer.backup import BackupStores, LogPoint, describe_losses, restore_cl
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError
 from sequencer.node.config import NodeConfig
+from sequencer.node.known_members import require_new_member
 from sequencer.node.native import init_restored_node
 
 _LOG = logging.getLogger(__name__)
@@ -77,4 +78,5 @@ def restore_founder(
     )
     for loss in describe_losses(origin):
         _LOG.warning("the restore leaves something out", extra={"facts": {"what": loss}})
+    require_new_member(config, describe, environment)
     init_restored_node(config, snapshot)

@@ -1,0 +1,115 @@
+"""Keeps a member that has lost its disk from creating a new log under its old id.
+
+It would vote as if it had acknowledged nothing. Its own disk cannot tell it from a founder that starts late, and the
+list of members has both. So each node notes the members that have connected to it, and names them in `/readyz`.
+
+Invariant: a node creates a log only after a peer has answered, and only if no peer that answers knows its data. A node
+that knows no admin endpoint of a peer has nobody to ask, and the only founder of a cluster does not wait.
+"""
+
+import hashlib
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+from uuid import UUID
+
+import msgspec
+
+from sequencer._problems import Problem, Step
+from sequencer._system._file_replacement import replace_file
+from sequencer._system._tls import MEMBERS
+from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import CertificateRefusedError, NotFormattedError, UnavailableError
+from sequencer.node.admin_bodies import Readiness
+from sequencer.node.config import NodeConfig
+from sequencer.node.peer_endpoints import admin_endpoint_of, cluster_digest
+from sequencer.node.status import NodeStatus
+
+_LOG = logging.getLogger(__name__)
+_TIMEOUT_S: Final = 2.0
+_RETRY_S: Final = 0.2
+
+
+class KnownMembers:
+    """The file with the other members that have ever connected to this node.
+
+    Attributes:
+        digests: One for the data of each member.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self._path = directory / "known-members"
+        self.digests: tuple[str, ...] = ()
+        with suppress(OSError, ValueError):
+            self.digests = tuple(self._path.read_text(encoding="ascii").split())
+        self._saved = self.digests
+
+    def note(self, status: NodeStatus) -> None:
+        """Add the members that have connected since the node started. After a failed write, the next call repeats it."""
+        met = (one for one in status.members if one.id != status.node and one.supported_version is not None)
+        self.digests = tuple(sorted({*self.digests, *(_digest(status.cluster, one.data) for one in met)}))
+        if self.digests != self._saved:
+            with suppress(OSError):
+                replace_file(self._path, "\n".join(self.digests).encode())
+                self._saved = self.digests
+
+
+def require_new_member(
+    config: NodeConfig, describe: Callable[[Problem], None], environment: Environment = SYSTEM
+) -> None:
+    """Wait until a peer says that this member has never run. Peers answer before they have a log themselves.
+
+    Args:
+        describe: Called with the reason of a wait, for probes.
+
+    Raises:
+        NotFormattedError: A peer knows the member.
+    """
+    peers = {one.id: at for one in config.peers if (at := admin_endpoint_of(config, one.id, one.address))}
+    is_alone, is_told = [one.id for one in config.founders] == [config.node], False
+    while peers:
+        answers = {peer: _ask(config, at, environment) for peer, at in peers.items()}
+        for peer, answer in answers.items():
+            if isinstance(answer, Readiness) and _digest(config.cluster, config.data) in answer.known_members:
+                raise _lost(config, peer)
+        if is_alone or any(isinstance(one, Readiness) for one in answers.values()):
+            return
+        if not is_told:
+            is_told, text = True, "the node creates its log once the admin endpoint of a peer answers"
+            describe(Problem("opening_log", text))
+            _LOG.info(text, extra={"facts": {"why": " ".join(map(str, answers.values()))}})
+        environment.clock.sleep(_RETRY_S)
+
+
+def _digest(cluster: UUID, data: UUID) -> str:
+    return hashlib.sha256(cluster.bytes + data.bytes).hexdigest()[:16]
+
+
+def _ask(config: NodeConfig, endpoint: str, environment: Environment) -> Readiness | str:
+    """Return the answer of a peer, or why there is none."""
+    url = f"{'https' if config.tls_directory else 'http'}://{endpoint}/readyz"
+    try:
+        response = environment.transport.request(
+            "GET", url, tls=config.tls_directory, server=MEMBERS, timeout_s=_TIMEOUT_S
+        )
+        answer = msgspec.json.decode(response.body, type=Readiness)
+    except (UnavailableError, CertificateRefusedError) as error:
+        return str(error)
+    except msgspec.DecodeError:
+        return f"{endpoint} is no node."
+    is_foreign = answer.cluster_digest not in (None, cluster_digest(config.cluster))
+    return f"{endpoint} belongs to another cluster." if is_foreign else answer
+
+
+def _lost(config: NodeConfig, peer: int) -> NotFormattedError:
+    text = (
+        f"{config.directory} contains no log, but member {peer} knows that member {config.node} has run before. With a "
+        "new log, it would vote as if it had acknowledged nothing."
+    )
+    steps = (
+        Step("Check that its disk is mounted."),
+        Step('If its data is lost, follow "One disk" in docs/guides/disasters.md.'),
+    )
+    return Problem("not_formatted", text, {"member": config.node}, steps).error(NotFormattedError)
