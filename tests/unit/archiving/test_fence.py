@@ -240,3 +240,59 @@ def test_a_founder_does_not_begin_behind_the_replacement_of_its_cluster(site):
     with pytest.raises(ConfigError) as raised:
         replace(site, *STORES, cluster=first)
     assert problem_of(raised.value).code == "replacement_finished"
+
+
+def unchecked(site, *stores, skipped=()):
+    """Return the last step of an activation that has had nothing to compare."""
+    with pytest.raises(ConfigError) as raised:
+        activate(site, *stores, skipped=[site.url(one) for one in skipped])
+    assert problem_of(raised.value).code == "activation_unchecked"
+    return problem_of(raised.value).steps[-1]
+
+
+def fill_again(site, *stores):
+    empty(site, *stores)
+    for _ in range(2):
+        site.program.kill()
+        site.start(*STORES)
+        site.cluster.run(4 * SILENCE_S)
+    assert all(any(site.directory.glob(f"{one}/clusters/{site.uuid}/log/*")) for one in stores)
+
+
+def test_a_replaced_site_stays_closed_if_its_stores_are_emptied_or_skipped(site):
+    come_back(site, 0)
+    site.start(*STORES)
+    replace(site, *STORES)
+    unchecked(site, *STORES, skipped=STORES)
+    fill_again(site, *STORES)
+    unchecked(site, *STORES)
+    unchecked(site, *STORES, skipped=STORES[:1])
+    site.program.kill()
+    site.start(*STORES, "new")
+    site.cluster.run(SILENCE_S)
+    assert unchecked(site, "new", skipped=STORES).command == "backup restore"
+    assert refusal(site) == "replaced"
+    site.program.kill()
+    site.restore("new", is_replacement=True, skipped=[site.url(one) for one in STORES])
+    site.cluster.requester.publish(b"message")
+
+
+def test_a_closed_site_opens_without_an_emptied_store_only_by_consent(site):
+    come_back(site, 0)
+    site.start(*STORES)
+    Admin(site.cluster.connection, site.cluster.environment).change(
+        "POST", "/v1/backup/close", take_lease=True
+    )
+    fill_again(site, "two")
+    assert unchecked(site, *STORES).arguments == ("--skip-store", site.url("two"))
+    activate(site, *STORES, skipped=[site.url("two")])
+    site.publish()
+
+
+def test_a_copy_stays_inactive_without_a_store_of_its_restore(site):
+    site.restore(*STORES)
+    site.start("own")
+    site.wait_for_hold("own", site.publish())
+    unchecked(site, *STORES, skipped=STORES)
+    unchecked(site, "own", skipped=STORES)
+    assert site.cluster.status().retention.are_gateways_off

@@ -90,7 +90,8 @@ class BackupAdmin:
         Raises:
             ConfigError: A store is missing, or does not know the cluster; or the cluster is a drill, or shares its
                 positions with another one, or its replacement has finished; or it is a copy, and `instead_of` does not
-                name the cluster that may act. Nothing was changed.
+                name the cluster that may act; or it is closed or a copy, and each store is skipped or was emptied.
+                Nothing was changed.
         """
         from sequencer._records._bodies import activating_bodies
         from sequencer.backup import StoredActivation, without_skipped
@@ -106,30 +107,33 @@ class BackupAdmin:
             )
         urls = without_skipped(connection.stores, skipped)
         stores = [ObjectStore(url, environment=self._admin.environment) for url in urls]
-        stored = StoredActivation(stores, connection.cluster, log.end(), skipped, instead_of=instead_of)
-        if not stored.is_replaced and (fence := self._fence()) is not None:
-            fence_report(fence, stores, connection.cluster, skipped)
+        facts = self._facts()
+        stored = StoredActivation(
+            stores, connection.cluster, log.end(), skipped, instead_of=instead_of, facts=facts
+        )
+        if not stored.is_replaced and facts is not None and facts.fence is not None:
+            fence_report(facts, stores, connection.cluster, skipped)
         stored.prepare()
         opening, gateways_on = activating_bodies()
         end = self._end_if_closed()
         if end is None and stored.is_replaced:
             self._admin.environment.clock.sleep(_LATE_CLOSING_S)
             end = self._end_if_closed()
-        if end is not None:
+        if end is not None and stores:
             stored.prepare_opening(end)
             if (opened_at := log.send(FrameKind.RETENTION, opening).position) is not None:
                 # Without the leader's status, or beside a second activation, the closing frame may be a later one.
                 stored.note_reopening(opened_at)
-        if (fence := self._fence()) is not None:
-            log.send(FrameKind.CLUSTER_VERSION, fence_report(fence, stores, connection.cluster, skipped))
+        if (facts := self._facts()) is not None and facts.fence is not None:
+            log.send(FrameKind.CLUSTER_VERSION, fence_report(facts, stores, connection.cluster, skipped))
         return Activation(frame=log.send(FrameKind.RETENTION, gateways_on))
 
-    def _fence(self) -> "FenceFacts | None":
-        """Return the leader's facts if the cluster is fenced."""
+    def _facts(self) -> "FenceFacts | None":
+        """Return what the leader says about the fence; None for a leader of release 0.4.0."""
         from sequencer.backup._fence import FenceFacts
 
         found = self._admin.log.lookup("fence", "")
-        return None if found is None or found["fence"] is None else msgspec.convert(found, FenceFacts)
+        return None if found is None else msgspec.convert(found, FenceFacts)
 
     def _end_if_closed(self) -> Position | None:
         """Return a position behind the closing frame; None if the leader says that the cluster is open."""

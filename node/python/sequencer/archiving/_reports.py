@@ -123,7 +123,7 @@ class ArchiveReports:
             wait_s: Longest time.
             replaced_by: Names the cluster that replaces this one. Each new value closes this one.
             stores: From cluster version 4 on, these report instead of `position`.
-            is_unfenced: Whether the cluster is known to have no fence. Only then may a store report that it is empty.
+            is_unfenced: Whether the cluster is known to be open. Only then may a store report that it is empty.
         """
         self._turns += 1
         if replaced_by is None:

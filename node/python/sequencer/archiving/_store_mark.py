@@ -1,6 +1,7 @@
-"""Marks a store as whole, so that it counts when the cluster is fenced. `backup._fence` describes the mark.
+"""Marks a store as whole, so that it counts for a fenced or closed cluster. `backup._fence` describes the mark.
 
-Invariant: a store with reported log gets a missing mark only if the cluster was unfenced after the loss was noticed.
+Invariant: a store with reported log gets a missing mark only if the cluster was open after the loss was noticed.
+A closed cluster marks no store.
 """
 
 from contextlib import suppress
@@ -40,7 +41,7 @@ class StoreMark:
         # The copy of the log reports a store that fails.
         with suppress(SequencerError):
             if not is_marked(self._store, self._cluster):
-                if not (self._is_new or self._has_run_since_the_loss(answer)):
+                if answer.facts.is_closed or not (self._is_new or self._has_run_since_the_loss(answer)):
                     return _RETRY_S
                 mark_store(self._store, self._cluster)
             self._is_new, self._missed_s = False, None

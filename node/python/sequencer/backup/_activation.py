@@ -2,7 +2,9 @@
 
 from collections.abc import Collection, Sequence
 
+from sequencer._problems import Problem, Step
 from sequencer.backup._family import Family, in_write_order, is_among, require_stores
+from sequencer.backup._fence import FenceFacts, is_marked
 from sequencer.backup._replacement import (
     forget_replacement,
     holder_of,
@@ -10,6 +12,7 @@ from sequencer.backup._replacement import (
     require_withdrawable,
 )
 from sequencer.backup._restore_steps import existing_origin, last_state
+from sequencer.backup._store_names import store_name
 from sequencer.backup._succession import Succession, has_acted
 from sequencer.errors import ConfigError
 from sequencer.object_store import ObjectStore
@@ -24,14 +27,15 @@ class StoredActivation:
         end: Its commit position.
         skipped: URLs of the stores that a person has given up.
         instead_of: UUID of the cluster that a copy replaces, on a person's word that it is down.
+        facts: What its leader says; None for a leader of release 0.4.0.
 
     Attributes:
         is_replaced: Whether a store has the record of a replacement.
 
     Raises:
         ConfigError: A store is missing or does not know the cluster; or the cluster is a drill, or a copy whose
-            positions another cluster has too, or whose original is not named; or its replacement has finished. The
-            methods may raise this, too.
+            positions another cluster has too, or whose original is not named; or its replacement has finished; or
+            no store can show that. The methods may raise this, too.
         UnavailableError, NotAuthorizedError: A store does not answer. All methods may raise these.
     """
 
@@ -43,12 +47,16 @@ class StoredActivation:
         skipped: Collection[str] = (),
         *,
         instead_of: str | None = None,
+        facts: FenceFacts | None = None,
     ) -> None:
         self._stores, self._cluster, self._end = in_write_order(stores), cluster, end
         self._family: Family | None = None
         self._succession: Succession | None = None
         self.is_replaced = any([holder_of(store, cluster) for store in stores])  # noqa: C419  # all must answer
         if not stores:
+            # A person's consent lifts a fence, but opens no cluster that another one may have replaced.
+            if facts is None or facts.is_closed or facts.is_copy:
+                raise _unchecked(cluster, "All stores are skipped")
             return
         for store in self._stores:
             require_withdrawable(store, cluster, withdraws=False)
@@ -63,12 +71,10 @@ class StoredActivation:
                 )
         last = last_state(stores, cluster)
         require_stores(last.stores(), stores, skipped)
-        if origin is None and last.are_gateways_off and last.restores() and not skipped:
-            raise ConfigError(
-                f"Cluster {cluster} is a copy, whose original does not read these stores. Add those that it was "
-                "restored from with --store; if they are lost, name them with --skip-store.",
-                path="store",
-            )
+        if facts is not None and facts.is_closed:
+            self._require_whole(facts)
+        if origin is None and (facts.is_copy if facts else last.are_gateways_off and last.restores()):
+            raise _unchecked(cluster, "None of the given stores has the origin of this copy")
         if origin is None or origin.mode == "replacement" or (origin.mode is None and self.is_replaced):
             return
         if origin.mode == "drill":
@@ -117,9 +123,36 @@ class StoredActivation:
         for store in self._stores:
             note_reopening(store, self._cluster, end)
 
+    def _require_whole(self, facts: FenceFacts) -> None:
+        """Check that the stores of a closed cluster would still have the record of its replacement."""
+        cluster = self._cluster
+        doubtful = [one for one in self._stores if not (holder_of(one, cluster) or is_marked(one, cluster))]
+        if len(doubtful) == len(self._stores):
+            raise _unchecked(cluster, "Each of the given stores was emptied, or is new")
+        if emptied := next((store_name(one) for one in doubtful if facts.has_log_in(one)), None):
+            raise _unchecked(cluster, f"{emptied} was emptied, or is new", emptied)
+
     def _shared(self, rival: str) -> ConfigError:
         return ConfigError(
             f"Cluster {self._cluster} shares its positions with {rival}, so ids would get two meanings. Restore again "
             "with all stores, and activate the new cluster.",
             path="cluster",
         )
+
+
+def _unchecked(cluster: str, why: str, emptied: str | None = None) -> ConfigError:
+    text = f"{why}, so it is unknown whether another cluster acts in the place of cluster {cluster}."
+    if emptied is None:
+        last = Step(
+            "If all are lost, and no other cluster acts, let the archiver fill a store, and run {command} with it.",
+            "backup restore",
+            ("--cluster", cluster, "--replace", "--into", "DIRECTORY"),
+        )
+    else:
+        purpose = "If that store is lost, and no other cluster acts, run {command} with the other stores."
+        last = Step(purpose, "backup activate", ("--skip-store", emptied))
+    steps = (
+        Step("Name the stores of the cluster and of its restore, and check that their disks are mounted."),
+        last,
+    )
+    return Problem("activation_unchecked", text, {"cluster": cluster}, steps).error(ConfigError, path="store")

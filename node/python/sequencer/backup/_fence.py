@@ -4,7 +4,7 @@
 clusters/CLUSTER/upkeep/mark/whole
 ```
 A store that was emptied, or whose disk is not mounted, has lost the record of a replacement too. The archiver fills it
-with log again, but gives it this *mark* only while the cluster is not fenced. A store with log answers only with it.
+with log again, but gives it this *mark* only while the cluster is open. A store with log answers only with it.
 
 Invariant: there is a report only if each store with a hold names no replacement, or a person has given that store up.
 One exception needs no person: a store that the cluster's own restore has skipped, until it has log of this cluster.
@@ -51,6 +51,14 @@ class FenceFacts(Struct, frozen=True):
     fence: _Fence | None
     stores: tuple[_Hold, ...]
     now_ns: int
+    is_closed: bool = False
+    is_copy: bool = False
+    """Whether the cluster is a copy that was not activated, or a drill."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the cluster is neither fenced nor closed."""
+        return self.fence is None and not self.is_closed
 
     def has_log_in(self, store: ObjectStore) -> bool:
         """Return whether the archiver has reported log in a store."""

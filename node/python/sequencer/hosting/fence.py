@@ -64,9 +64,9 @@ class FenceWatch:
 
     @property
     def is_unfenced(self) -> bool:
-        """Whether the leader has named no fence, too recently for a silence to lie between."""
+        """Whether the leader has said that the cluster is open, too recently for a silence to lie between."""
         answer = self.answer
-        return answer is not None and answer.facts.fence is None and self._time() - answer.asked_s < SILENCE_S
+        return answer is not None and answer.facts.is_open and self._time() - answer.asked_s < SILENCE_S
 
     def wake(self) -> None:
         """Ask at the next turn, for example because there is a new leader."""

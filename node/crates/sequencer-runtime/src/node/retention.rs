@@ -1,7 +1,7 @@
 //! Retention part of a node's status: the hold that keeps the log from being trimmed, and whether the log will outgrow the disk.
 
 use sequencer_core::{Core, Holder, ReaderEntry, Restore};
-use sequencer_wire::Position;
+use sequencer_wire::{PinId, Position};
 use serde_json::{Value, json};
 
 use crate::node::config::Limits;
@@ -41,10 +41,17 @@ pub(crate) fn status(core: &Core) -> Value {
     })
 }
 
-/// The fence, and what a program needs to lift it.
+/// The fence, and what a program needs to lift it or to activate the cluster.
 pub(crate) fn fence(core: &Core) -> Value {
     let ledger = core.ledger();
-    json!({"fence": ledger.fence(), "stores": ledger.retention().stores, "now_ns": core.time_ns()})
+    let retention = ledger.retention();
+    json!({
+        "fence": ledger.fence(),
+        "stores": retention.stores,
+        "now_ns": core.time_ns(),
+        "is_closed": retention.is_replaced(),
+        "is_copy": retention.pins.iter().any(|pin| PinId::read(pin.id) == PinId::GatewaysOff),
+    })
 }
 
 /// First position of the log that this node has, or that a store has reported.
