@@ -66,8 +66,10 @@ id = 3
 address = "10.0.0.3:7400"
 ```
 
-Start a new node once with `--init`, which creates its log, and afterwards without it. Never use `--init` again for a
-node that has lost its data: the cluster still relies on the lost messages. Give it a new id and a new `data` instead.
+Start a new node once with `--init`, which creates its log, and afterwards without it. A node that has lost its data
+needs a new id and a new `data`, because the cluster still relies on the lost messages. So `--init` waits until the
+admin endpoint of a peer answers, and refuses if a peer knows that the node has run. It cannot tell if all peers have
+lost their data too, or if their admin endpoints are closed to other hosts.
 """
 
 CONFIG_TAIL = """\
