@@ -17,7 +17,7 @@ from uuid import UUID
 
 import msgspec
 
-from sequencer._problems import Problem, Step
+from sequencer._problems import Problem
 from sequencer._system._file_replacement import replace_file
 from sequencer._system._tls import MEMBERS
 from sequencer.environment import SYSTEM, Environment
@@ -47,7 +47,7 @@ class KnownMembers:
         self._saved = self.digests
 
     def note(self, status: NodeStatus) -> None:
-        """Add the members that have connected since the node started. After a failed write, the next call repeats it."""
+        """Add the members that have connected since the node started. The next call repeats a failed write."""
         met = (one for one in status.members if one.id != status.node and one.supported_version is not None)
         self.digests = tuple(sorted({*self.digests, *(_digest(status.cluster, one.data) for one in met)}))
         if self.digests != self._saved:
@@ -104,12 +104,8 @@ def _ask(config: NodeConfig, endpoint: str, environment: Environment) -> Readine
 
 
 def _lost(config: NodeConfig, peer: int) -> NotFormattedError:
-    text = (
+    return NotFormattedError(
         f"{config.directory} contains no log, but member {peer} knows that member {config.node} has run before. With a "
-        "new log, it would vote as if it had acknowledged nothing."
+        "new log, it would vote as if it had acknowledged nothing. Check that its disk is mounted. If its data is "
+        'lost, follow "One disk" in docs/guides/disasters.md.'
     )
-    steps = (
-        Step("Check that its disk is mounted."),
-        Step('If its data is lost, follow "One disk" in docs/guides/disasters.md.'),
-    )
-    return Problem("not_formatted", text, {"member": config.node}, steps).error(NotFormattedError)
