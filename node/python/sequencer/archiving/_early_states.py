@@ -39,8 +39,13 @@ class EarlyStates:
 
     def _fits(self, stored: StoredState, frame_ns: int | None) -> bool:
         try:
-            state = None if frame_ns is None else self._states.load_intact(stored)
+            state = self._states.load_intact(stored)
         except ConfigError:
             state = None
+        if state is None:
+            return False
+        # No frame ends at the first state of a restored cluster, which a returning store may get before its origin.
+        if state.floor == state.position:
+            return True
         # A node notes its clock, which may be ahead of the last frame. Frames that replace lost ones come later still.
-        return state is not None and frame_ns is not None and frame_ns <= state.time_ns
+        return frame_ns is not None and frame_ns <= state.time_ns
