@@ -18,7 +18,7 @@ import msgspec
 
 from sequencer._problems import Problem, problem_of
 from sequencer._text._text_files import TOML_LEVELS_MAX, parse_toml, read_text_file
-from sequencer._text._variables import Expansion, Gap, hide_values, is_one_variable
+from sequencer._text._variables import Expansion, Gap, hide_values
 from sequencer.errors import ConfigError
 from sequencer.state_machine.message_check import check_nothing_ignored
 
@@ -35,7 +35,6 @@ class Configuration:
 
     Args:
         place: What errors call a table.
-        is_lenient: Only warn of a gap within a longer text, which may be a template of a gateway.
 
     Attributes:
         tree: The settings. A variable without a value stays as it is written.
@@ -50,22 +49,21 @@ class Configuration:
         source: Source,
         place: str = "",
         *,
-        is_lenient: bool = False,
         variables: Mapping[str, str] = os.environ,
     ) -> None:
         self._place = (
             "--config-json" if isinstance(source, str) else str(source) if isinstance(source, Path) else place
         )
-        self._is_lenient, self._variables = is_lenient, variables
-        self._gaps: list[tuple[str, Gap, bool]] = []
-        """Each gap with its field, and whether it is an error."""
+        self._variables = variables
+        self._gaps: list[tuple[str, Gap]] = []
+        """Each gap with its field."""
         self.values: dict[str, str] = {}
         self.tree = {key: self._expanded(value, f"$.{key}", 1) for key, value in self._read(source).items()}
 
     @property
     def missing(self) -> set[str]:
         """Names of the variables that lack a value."""
-        return {gap.name for _, gap, _ in self._gaps if gap.name}
+        return {gap.name for _, gap in self._gaps if gap.name}
 
     def load(self, config_type: type[msgspec.Struct], make: Callable[[msgspec.Struct], _T]) -> _T:
         """Return what `make` creates from the struct.
@@ -99,10 +97,10 @@ class Configuration:
 
     def check_variables(self, *, may_be_missing: bool = False) -> None:
         """Raise a `ConfigError` for a variable without a value, or in an unsupported form."""
-        for field, gap, is_error in self._gaps:
+        for field, gap in self._gaps:
             if gap.name and may_be_missing:
                 continue
-            if is_error:
+            if gap.kind != "text":
                 problem = gap.problem().within(f"{self._place}: `{field}`: ")
                 raise problem.error(ConfigError, path=gap.name or "config")
             _LOG.warning("%s: `%s` keeps a ${ as text. %s", self._place, field, gap.problem().render())
@@ -144,10 +142,7 @@ class Configuration:
             case str():
                 found = Expansion(value, self._variables)
                 self.values |= found.values
-                may_be_text = self._is_lenient and not is_one_variable(value)
-                for gap in dict.fromkeys(found.gaps):
-                    is_error = gap.kind == "required" or not (may_be_text or gap.kind == "text")
-                    self._gaps.append((field, gap, is_error))
+                self._gaps += [(field, gap) for gap in dict.fromkeys(found.gaps)]
                 return found.text
             case Mapping():
                 return {key: self._expanded(one, f"{field}.{key}", level + 1) for key, one in value.items()}

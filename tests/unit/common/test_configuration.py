@@ -14,7 +14,7 @@ from sequencer.gateway import Gateway
 from sequencer.gateway.loader import load_gateway
 from sequencer.reader import Reader
 from sequencer.reading.process import load_reader
-from support.expected import expect, expect_error
+from support.expected import expect_error
 
 VARIABLES = {"SET": "sword\\fish ${EMPTY}", "EMPTY": "", "NUMBER": "8080"}
 
@@ -80,6 +80,9 @@ def test_variables_fill_texts_and_numbers(load, cls):
     ("text", "code"),
     [
         ("${UNSET}", "variable_not_set"),
+        ("postgresql://bank:${UNSET}@db/books", "variable_not_set"),
+        ("${NUMBER}${UNSET}", "variable_not_set"),
+        ("host:${NUMBER%0}", "invalid_variable"),
         ("a ${EMPTY:?not ${SET}}", "variable_not_set"),
         ("${SET:x}", "invalid_variable"),
         ("${#SET}", "invalid_variable"),
@@ -100,12 +103,12 @@ def test_released_texts_stay(load, cls, text):
     assert load(cls, f"word = '{text}${{NUMBER}}'").word == f"{text}8080"
 
 
-def test_templates_of_released_gateways_and_programs_stay(load, caplog):
-    assert load(Door, "word = 'Dear ${customer}'").word == "Dear ${customer}"
-    assert "customer" in caplog.text
-    expect("\n".join(caplog.messages))
-    with pytest.raises(ConfigError):
-        load(Mail, "word = 'Dear ${customer}'")
+def test_the_refusal_of_a_template_says_how_to_write_it(load):
+    with expect_error(ConfigError):
+        load(Door, "word = 'Dear ${customer}'")
+
+
+def test_the_command_of_a_program_keeps_the_forms_of_shells():
     assert expand_variables("${SET%.py}", VARIABLES) == "${SET%.py}"
 
 

@@ -33,7 +33,7 @@ def load_gateway(name: str, config: Source | None) -> Gateway:
         text = f"{name} needs a configuration file: set it with --config."
         raise Problem("wrong_config", text).error(ConfigError, path="config")
     place = f"The configuration of {found.__qualname__} is invalid"
-    gateway = Configuration(config, place, is_lenient=True).load(found.config_type, found)
+    gateway = Configuration(config, place).load(found.config_type, found)
     gateway.config_path = config if isinstance(config, Path) else None
     return gateway
 
@@ -44,4 +44,4 @@ def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct
     Raises:
         ConfigError: The file cannot be read or does not match the struct, or a variable is not set.
     """
-    return Configuration(path, is_lenient=True).load(config_type, lambda config: config)
+    return Configuration(path).load(config_type, lambda config: config)

@@ -234,14 +234,10 @@ def _may_have(entry: Entry, name: str, *, has_secrets: bool) -> bool:
     return has_secrets or "envFrom" in entry.table or any(one.get("name") == name for one in variables)
 
 
-def _pod_config(
-    entry: EdgeEntry, notes: list[str], *, has_secrets: bool, is_lenient: bool = False
-) -> Configuration:
+def _pod_config(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> Configuration:
     """Return the configuration as far as the table determines it, and note the variables that pods would lack."""
     place = f"config of [{entry.path}] in {PROJECT_FILE}"
-    config = Configuration(
-        entry.config_source or {}, place, is_lenient=is_lenient, variables=_pod_variables(entry)
-    )
+    config = Configuration(entry.config_source or {}, place, variables=_pod_variables(entry))
     config.check_variables(may_be_missing=True)
     needed = sorted({*config.missing, *entry.needs})
     if missing := [name for name in needed if not _may_have(entry, name, has_secrets=has_secrets)]:
@@ -349,7 +345,7 @@ def _gateway_fields(
     fields: dict[str, object] = {"kind": "Gateway"}
     config, file = None, given_config if isinstance(given_config, str) else f"its {key}"
     if gateway.config_type is not None:
-        written = _pod_config(entry, notes, has_secrets=has_secrets, is_lenient=True)
+        written = _pod_config(entry, notes, has_secrets=has_secrets)
         config = _gateway_config(written, gateway.config_type)
         if isinstance(config, FixConfig):
             resources.append(_config_map(entry, config))
