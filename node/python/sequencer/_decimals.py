@@ -1,4 +1,4 @@
-"""Exact decimals for handlers, queries, migrations, invariants and readers.
+"""Exact decimals for handlers, queries, migrations, invariants, readers and gateways.
 
 Invariant: sums of decimals of 38 digits, and products of up to four of them, are never rounded. A result that was
 rounded has 160 digits, so it enters no message or row before the code has rounded it itself.

@@ -394,3 +394,13 @@ def test_a_session_continues_through_the_events_of_memory_gateways():
             assert await asyncio.to_thread(trade, "c") == (5, 6, "c")
 
     asyncio.run(test())
+
+
+def test_a_mapping_adds_decimals_exactly():
+    @receives("NewOrderSingle")
+    def order(_self, message, counterparty):
+        return Place(counterparty.account, str(message["Price"] + 10**30), 1)
+
+    with kit(order=order) as fix:
+        fix.log_on("acme").send(ORDER)
+        assert fix.commands[0].client_id == f"{10**30 + 1}.50"

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+from decimal import Decimal, getcontext
 
 import msgspec
 import pytest
@@ -103,3 +104,17 @@ def test_mistakes_are_found(kind: type[Counting]) -> None:
 
     with expect_error((ReplayMismatchError, LookupError), numbers=True):
         asyncio.run(scene())
+
+
+def test_gateways_add_decimals_exactly() -> None:
+    class Adding(Counting):
+        def on_log_message(self, message: LogMessage) -> None:
+            self.events = (Decimal(10**30) + 1,)
+
+    async def scene() -> None:
+        async with pair(Adding) as gateways:
+            await pay(gateways.active)
+            assert gateways.warm.events == (10**30 + 1,)
+        assert getcontext().prec == 28
+
+    asyncio.run(scene())

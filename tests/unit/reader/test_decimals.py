@@ -14,6 +14,7 @@ from sequencer.connectors.kafka._marks import Mark
 from sequencer.connectors.kafka._obstacles import Obstacle
 from sequencer.reader import Reader, handles
 from sequencer.reader.calling import Caller
+from sequencer.reader.config import make_reader
 from sequencer.state_machine import message
 from sequencer.testing import MemoryLog
 
@@ -62,6 +63,16 @@ def test_a_handler_adds_exactly(make):
     log.read(reader)
     log.publish(Paid(SMALL))
     assert (reader.total, getcontext().prec) == (SUM, precision)
+
+
+def test_a_constructor_adds_exactly():
+    class Prepared(Plain):
+        def __init__(self):
+            super().__init__()
+            self.total = LARGE + SMALL
+
+    precision = getcontext().prec
+    assert (make_reader(Prepared).total, getcontext().prec) == (SUM, precision)
 
 
 def test_a_source_adds_exactly_and_stops_at_a_quotient_that_no_service_would_handle():

@@ -6,10 +6,14 @@
    roles and restores. If much is to be read, batches wait in a queue, and other tasks run between two of them, so that
    heartbeats and timers are on time.
 3. On a stop request the host hands over the role and saves a snapshot.
+
+Invariant: the gateway's code computes decimals exactly behind the finalization of cluster version 6, and with the
+process's own precision in front of it. So old log gives the state and the messages that it has always given.
 """
 
 import asyncio
 import contextlib
+import decimal
 import logging
 import socket
 import time
@@ -20,10 +24,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from sequencer._native import GatewayReader
+from sequencer._native import DECIMAL_PRECISION, GatewayReader
 from sequencer._problems import Problem
 from sequencer._records._anchors import Anchor
-from sequencer._records._starts import STRICT_CLUSTER_VERSION
+from sequencer._records._starts import FENCE_CLUSTER_VERSION, STRICT_CLUSTER_VERSION
 from sequencer.client import Batch, Client
 from sequencer.client._replaced import is_lossless
 from sequencer.client._restores import restore_in
@@ -33,7 +37,7 @@ from sequencer.gateway._admission import Admission
 from sequencer.gateway._canary import GatewayCanary
 from sequencer.gateway._decoding import Decoder, HaltError
 from sequencer.gateway._gateway import Gateway, LogMessage
-from sequencer.gateway._group_start import find_group_start
+from sequencer.gateway._group_start import begins_exact, find_group_start
 from sequencer.gateway._hold import GroupHold
 from sequencer.gateway._hours import Hours
 from sequencer.gateway._leaving import Leaving
@@ -146,6 +150,9 @@ class GatewayHost:
         self.relay = Relay(settings, self._role, self.member, spawn=self.spawn, clock=now_s)
         self._start: Anchor | None = None
         self._began_with_group = False
+        self._decimals = decimal.getcontext().copy()
+        """The context that all tasks and callbacks of `run` share."""
+        self._old_precision = self._decimals.prec
 
     @property
     def commit(self) -> Position:
@@ -234,9 +241,15 @@ class GatewayHost:
         """Open a port for clients."""
         return self.relay.listen(host, port, active_only=active_only)
 
-    def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
-        """Read a part of the log again."""
-        return self._past.messages(begin, end)
+    async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+        """Read a part of the log again. The caller handles each message with the precision of its position."""
+        async with contextlib.aclosing(self._past.messages(begin, end)) as messages:
+            async for message in messages:
+                if message.position < (self._role.exact_from or 0):
+                    with decimal.localcontext(prec=self._old_precision):
+                        yield message
+                else:
+                    yield message
 
     def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
         """Record a route of the current message, for the comparison with a canary."""
@@ -267,6 +280,10 @@ class GatewayHost:
             SubscriptionEndedError: The log no longer contains the part that this gateway needs.
             MisuseError: The code does not reproduce the state in its snapshot.
         """
+        with decimal.localcontext() as self._decimals:
+            await self._run(stopping)
+
+    async def _run(self, stopping: asyncio.Event) -> None:
         self.gateway.link = self
         self.gateway.metric_labels = {"group": self.settings.group, "name": self.settings.name}
         finding = asyncio.ensure_future(self._find_start())
@@ -279,6 +296,8 @@ class GatewayHost:
         except BaseException:
             await self._client.close()
             raise
+        if start is not None and start.exact_from is not None:
+            self._compute_exactly(start.exact_from)
         self._reader.position = self._snapshots.begin(start, self._role)
         self._start = None if start is None else start.anchor
         try:
@@ -367,9 +386,14 @@ class GatewayHost:
 
     async def _start_with_group(self) -> None:
         if (start := await find_group_start(self._client, self.settings.group)) is not None:
-            self._reader.position, self._role.cluster_version = start
+            if await begins_exact(self._client, self.settings.group, start):
+                self._compute_exactly(start.position)
+            self._reader.position, self._role.cluster_version = start.position, start.cluster_version
             self._began_with_group, self._hold.beginning = True, start.position
             _LOG.info("starting where the group was created", extra={"facts": {"position": self.position}})
+
+    def _compute_exactly(self, position: int) -> None:
+        self._role.exact_from, self._decimals.prec = position, DECIMAL_PRECISION
 
     async def _catch_up(self, reference: Reference | None) -> None:
         async with contextlib.aclosing(self._subscribe(self.position, self._anchor, live=False)) as batches:
@@ -444,6 +468,8 @@ class GatewayHost:
                 self._requests.read(source, epoch, found[PAYLOAD])
         elif kind == FrameKind.CLUSTER_VERSION:
             role.cluster_version = max(role.cluster_version, epoch)
+            if epoch >= FENCE_CLUSTER_VERSION and role.exact_from is None:
+                self._compute_exactly(found[AT])
             if self._is_live:
                 self.member.on_record(found[PAYLOAD], epoch)
             if (restore := restore_in(found[AT], found[PAYLOAD], found[TIMESTAMP_NS])) is not None:

@@ -46,6 +46,7 @@ class RoleView:
         name: Name of the holder in the group; empty until it has announced it.
         versions: Versions that may get the role.
         cluster_version: Newest cluster version that a frame has finalized.
+        exact_from: Position from which the gateway's code computes decimals exactly; None in front of it.
         holders: Ids of the sessions that have held the role, the latest last. The cluster never uses an id again, and
             admits their messages only while they hold the role.
     """
@@ -59,6 +60,7 @@ class RoleView:
         self.name = ""
         self.versions = Versions()
         self.cluster_version = 1
+        self.exact_from: int | None = None
         self.holders: dict[int, None] = {}
 
     def read(self, kind: int, source: int, epoch: int, payload: bytes) -> None:

@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from sequencer._records._anchors import Anchor
+from sequencer._records._starts import FENCE_CLUSTER_VERSION
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, StorageError
 from sequencer.gateway._evidence import state_digest, state_digests
@@ -67,6 +68,7 @@ class _Content(msgspec.Struct, frozen=True, array_like=True):
     has_routes: bool = False
     holders: tuple[int, ...] = ()
     cluster_version: int = 1
+    exact_from: int | None = None
 
 
 class Start(NamedTuple):
@@ -75,6 +77,12 @@ class Start(NamedTuple):
     position: Position
     content: _Content
     anchor: Anchor | None
+
+    @property
+    def exact_from(self) -> int | None:
+        """As in `RoleView`. Release 0.4.0 has rounded up to its snapshot, also behind the finalization."""
+        is_late = self.content.exact_from is None and self.content.cluster_version >= FENCE_CLUSTER_VERSION
+        return self.position if is_late else self.content.exact_from
 
 
 class _Encoded(NamedTuple):
@@ -315,6 +323,7 @@ class GatewaySnapshots:
                 has_routes,
                 tuple(role.holders),
                 role.cluster_version,
+                role.exact_from,
             )
             head = msgspec.structs.replace(saved.head(position).anchored(anchor), digest=digest)
             return _Encoded(head, msgspec.msgpack.encode(content), state)

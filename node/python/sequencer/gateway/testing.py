@@ -1,11 +1,14 @@
 """Runs a pair of gateways on a `MemoryLog`, without a cluster or processes. The test decides when the role changes."""
 
 import asyncio
+import contextlib
+import decimal
 from collections.abc import Callable
 from typing import Generic, Self, TypeVar
 
 import msgspec
 
+from sequencer._decimals import exact_decimals
 from sequencer.errors import SessionClosedError
 from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._memory_link import MemoryLink, append
@@ -31,7 +34,8 @@ class MemoryGateways(Generic[G]):
     """
 
     def __init__(self, log: MemoryLog, make: Callable[[], G]) -> None:
-        self.log, self._make = log, make
+        self.log, self._create = log, make
+        self._decimals, self._own_precision = contextlib.ExitStack(), decimal.getcontext().prec
         self._members: list[tuple[G, MemoryLink]] = []
         self._pending: list[tuple[msgspec.Struct, int, asyncio.Future[Position]]] = []
         self._clients: list[tuple[int, asyncio.StreamWriter]] = []
@@ -41,9 +45,12 @@ class MemoryGateways(Generic[G]):
         self._test: asyncio.Task[object] | None = None
 
     async def __aenter__(self) -> Self:
-        for _ in range(2):
-            await self._start()
-        self._promote()
+        with contextlib.ExitStack() as decimals:
+            decimals.enter_context(exact_decimals())
+            for _ in range(2):
+                await self._start()
+            self._promote()
+            self._decimals = decimals.pop_all()
         self._test = asyncio.current_task()
         self.log.readers.append(self._wake)
         return self
@@ -58,8 +65,9 @@ class MemoryGateways(Generic[G]):
             if kind is None:
                 await self.check()
         finally:
-            for _, link in self._members:
-                await self._stop(link)
+            with self._decimals:
+                for _, link in self._members:
+                    await self._stop(link)
 
     @property
     def active(self) -> G:
@@ -160,6 +168,11 @@ class MemoryGateways(Generic[G]):
                     "on_log_message, and restore all of it",
                     position=self.log.end,
                 )
+
+    def _make(self) -> G:
+        """Create a gateway as its process does, before it knows the log."""
+        with decimal.localcontext(prec=self._own_precision):
+            return self._create()
 
     async def _start(self) -> None:
         gateway = self._make()

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import TypeVar
 
 from sequencer._configuration import Configuration, Source
+from sequencer._decimals import limited_decimals
 from sequencer.errors import ConfigError
 from sequencer.reader._reader import Reader
 
@@ -21,8 +22,8 @@ def make_reader(cls: type[R], config: Source | None = None, variables: Mapping[s
     found = Configuration(
         {} if config is None else config, f"The configuration of {name} is invalid", variables=variables
     )
-    if cls.config_type is not None:
-        return found.load(cls.config_type, cls)
-    if found.tree:
+    if cls.config_type is None and found.tree:
         raise ConfigError(f"{name} has no `config_type`, so it takes no configuration.", path="config")
-    return cls()
+    # No context of its own, so that the rounding which `__init__` sets stays.
+    with limited_decimals(is_exact=True):
+        return cls() if cls.config_type is None else found.load(cls.config_type, cls)

@@ -10,6 +10,7 @@ from typing import Any, cast
 
 import msgspec
 
+from sequencer._decimals import exact_decimals
 from sequencer.gateway import Gateway, GatewayState, Note
 from sequencer.gateway._memory_link import MemoryLink, append
 from sequencer.testing import MemoryLog
@@ -132,7 +133,8 @@ class Host:
             asyncio._leave_task(task.get_loop(), task)
         asyncio._set_running_loop(self.loop.real)
         try:
-            yield
+            with exact_decimals():
+                yield
         finally:
             asyncio._set_running_loop(outer)
             if task:
