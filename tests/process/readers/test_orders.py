@@ -97,6 +97,24 @@ def test_the_default_takeover_timeout_rises_to_what_the_cluster_admits(tmp_path)
             wait_for(lambda: any(one.holder_name for one in stage.admin.leader().readers), "an active reader")
 
 
+def test_a_reader_forgets_a_skip_only_with_consent(stage):
+    *skipped, last = stage.publish(*range(1, 66))
+    reader = stage.admin.reader("journal")
+    (stage.state / "broken-1").touch()
+    (stage.state / "broken-65").touch()
+    with stage.reading():
+        stage.wait_for_state("reader_stopped")
+        for position in reversed(skipped):
+            reader.skip(position, force=True, wait_s=0)
+        wait_for(lambda: reader.status().status.problem_at == last or None, "the next stop")
+        for words in ((last,), (last + 1, "--force")):
+            problem = stage.refusal("reader", "skip", "journal", *words)
+            assert (problem["code"], problem["facts"]["oldest"]) == ("too_many_skips", skipped[-1])
+        assert list(reader.status().status.skips) == skipped[::-1]
+        assert reader.skip(last, force=True).outcome == "running"
+        assert list(reader.status().status.skips) == [*skipped[-2::-1], last]
+
+
 def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(stage):
     expect(stage.say("reader", "list"))
     assert stage.refusal("reader", "retry", "journal")["code"] == "no_such_reader"

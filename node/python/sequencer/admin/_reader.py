@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from sequencer.backup import ArchivedLog
 
 REACTION_WAIT_S: Final = 30.0
+_SKIPS_MAX: Final = 64
+"""The nodes keep so many skipped positions for a reader. A further one takes the place of the oldest."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,10 +64,12 @@ class ReaderAdmin:
         """Leave out the message at which the reader has stopped. It has no effects, also in a later rebuild.
 
         Args:
-            force: Accept any position.
+            force: Accept any position. At the position where the reader has stopped, also accept that it forgets the
+                oldest of 64 skips.
 
         Raises:
-            FailedError: The reader has neither stopped at this position, nor retries it. Nothing was changed.
+            FailedError: The reader has neither stopped at this position, nor retries it; or it has 64 skips already.
+                Nothing was changed.
         """
         before = self.status().status
         if not force and (not position or before.problem_at != position):
@@ -82,6 +86,19 @@ class ReaderAdmin:
             raise self._error(
                 Problem("not_stopped_there", text, {"reader": self.name, "position": position}, steps)
             )
+        # A source needs no skip again, because its marks record the result.
+        is_full = len(before.skips) >= _SKIPS_MAX and position not in before.skips and not before.is_source
+        if is_full and not (force and before.problem_at == position):
+            oldest = before.skips[0]
+            text = (
+                f"Reader {self.name} has {_SKIPS_MAX} skips, the most that it keeps, so nothing is skipped. With "
+                f"another one, a rebuild or an older checkpoint would handle the message at position {oldest}."
+            )
+            steps = (
+                Step("Deploy code that handles or ignores this message."),
+                Step("To forget the oldest skip, add --force when the reader has stopped at this message."),
+            )
+            raise self._error(Problem("too_many_skips", text, {"reader": self.name, "oldest": oldest}, steps))
         return self._order(OrderKind.SKIP, position, before, wait_s)
 
     def retry(self, *, wait_s: float = REACTION_WAIT_S) -> Reaction:

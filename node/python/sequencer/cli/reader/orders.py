@@ -32,7 +32,11 @@ def skip(
     ],
     options: ConnectionOptions,
     force: Annotated[
-        bool, typer.Option("--force", help="Skip the message although the reader has not stopped at it.")
+        bool,
+        typer.Option(
+            "--force",
+            help="Skip the message although the reader has not stopped at it; if it has, forget the oldest of 64 skips.",
+        ),
     ] = False,
     wait: WaitOption = REACTION_WAIT_S,
     output: RefusableOption = Output.TEXT,
