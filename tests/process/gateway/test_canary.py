@@ -9,6 +9,7 @@ import contextlib
 import itertools
 import logging
 import re
+import shutil
 import socket
 from zlib import crc32
 
@@ -18,6 +19,7 @@ from sequencer.client import Client
 from sequencer.errors import ConfigError
 from sequencer.gateway import Gateway, GatewaySettings, GatewayState, _canary, _snapshots, run_gateway
 from sequencer.gateway._canary import ChangedStateError
+from sequencer.gateway._past_log import PastLog
 from sequencer.gateway._versions import code_of
 from sequencer.hosting.snapshots import list_snapshots
 from support.expected import expect, expect_error
@@ -329,6 +331,40 @@ def test_by_default_a_new_version_computes_the_newest_snapshot_again(group, clus
             await (await start(Counts, **options).becomes(GatewayState.ACTIVE)).stop()
             assert STATE in await start(Miscounts, **options).fails()
             await start(CountsToo, **options).becomes(GatewayState.ACTIVE)
+
+    asyncio.run(story())
+
+
+def test_by_default_a_new_version_never_continues_a_snapshot_uncompared(
+    group, cluster, tmp_path, monkeypatch
+):
+    async def is_kept(_self, position):
+        """Only the newest snapshot is of use, as after a trim."""
+        return position > 0
+
+    monkeypatch.setattr(PastLog, "can_read", is_kept)
+    monkeypatch.setattr(_canary, "_TRIAL_S", 0.0)
+    cluster.finalize()
+
+    def after_old(name):
+        return {"check_code": None, "state": shutil.copytree(tmp_path / "0", tmp_path / name)}
+
+    async def story():
+        async with group() as start:
+            await (await start(Counts, check_code=None).becomes(GatewayState.ACTIVE)).stop()
+            wrong, right = start(Miscounts, **after_old("wrong")), start(CountsToo, **after_old("right"))
+            for canary in (wrong, right):
+                await canary.until(lambda host: host.waits_for or host.member.session[0])
+                assert canary.host.state is GatewayState.CANARY
+            expect(wrong.host.waits_for)
+            old = start(Counts, **after_old("old"))
+            with pytest.raises(ChangedStateError, match=STATE):
+                await asyncio.wait_for(wrong.task, WAIT_S)
+            await right.becomes(GatewayState.WARM)
+            await right.stop()
+            await old.stop()
+            accepted = after_old("accepted") | {"accept_code": code_of(MiscountsToo)}
+            await start(MiscountsToo, **accepted).becomes(GatewayState.ACTIVE)
 
     asyncio.run(story())
 

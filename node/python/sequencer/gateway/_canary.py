@@ -8,7 +8,8 @@
 
 If no holder answers, a snapshot of the admitted code takes the place of its evidence; see _snapshots.py. Without
 `check_code`, only a difference stops a canary: it goes on after `_TRIAL_S` and its first comparison, or as soon as
-no gateway is active. If the holder goes before that comparison, it gets `_TRIAL_S` to come back.
+no gateway is active. If the holder goes before that comparison, it gets `_TRIAL_S` to come back. Code that continues
+a snapshot of other code without a reference always waits for that comparison.
 
 This module keeps invariant 8 of docs/internals/gateways.md.
 """
@@ -69,6 +70,7 @@ class GatewayCanary:
 
     Attributes:
         routes: Routes that the gateway records.
+        needs_holder: Whether the state comes from a snapshot of other code, and only a holder can check this version.
     """
 
     def __init__(
@@ -91,6 +93,7 @@ class GatewayCanary:
         self._group = group_id(settings.group)
         self._code = member.code
         self.routes = Routes()
+        self.needs_holder = False
         self._messages = messages
         self._is_busy = False
         self._asked_at = self._read_question_at = 0
@@ -118,11 +121,15 @@ class GatewayCanary:
             return False
         if self._code in versions.equal or (versions.holder is None and role.grant is None):
             return True
-        if settings.check_code:
+        if settings.check_code or self._lacks_comparison:
             return False
         if role.grant is None:
             return self._clock() >= self._holder_seen_s + _TRIAL_S
         return self._clock() >= self._ends_s and (self._last is not None or versions.holder == RELEASED)
+
+    @property
+    def _lacks_comparison(self) -> bool:
+        return self.needs_holder and self._last is None and self._role.versions.holder != RELEASED
 
     @property
     def is_unprovable(self) -> bool:
@@ -155,7 +162,7 @@ class GatewayCanary:
             why = f"{self._covered} of {needed} messages were compared"
         else:
             why = "the active gateway has recorded no route, and has no state of this `state_version` to compare"
-        if not self._settings.check_code:
+        if not (self._settings.check_code or self._lacks_comparison):
             why += ". Without --check-code, it goes on after one comparison, or if no gateway is active"
         return f"Version {self._code} of the gateway is not proved: {why}. {self._consent('To go on without a proof')}"
 

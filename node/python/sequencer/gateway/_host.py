@@ -299,6 +299,7 @@ class GatewayHost:
         if start is not None and start.exact_from is not None:
             self._compute_exactly(start.exact_from)
         self._reader.position = self._snapshots.begin(start, self._role)
+        self._canary.needs_holder = self._snapshots.is_uncompared
         self._start = None if start is None else start.anchor
         try:
             await self.gateway.on_start()

@@ -113,6 +113,7 @@ class GatewaySnapshots:
         position: Position of the newest snapshot.
         failures: Files of the directory that could not be saved.
         needs_history: Whether a start without a snapshot needs the log from before the group.
+        is_uncompared: Whether `find` has chosen a snapshot of other code, and no reference.
 
     Raises:
         ConfigError: A URL names no store.
@@ -147,7 +148,7 @@ class GatewaySnapshots:
         self._copies = ProcessCopies()
         self._before_copy: Position | None = None
         """While a copy takes a snapshot, the position of the one before it."""
-        self._is_required = False
+        self._is_required = self.is_uncompared = False
         self.position = Position(0)
 
     # Starting.
@@ -182,11 +183,8 @@ class GatewaySnapshots:
             return None, None
         content = newest.content
         is_known = self._code == content.code or self._code in (content.versions or Versions()).equal
-        if (
-            is_known
-            or self._is_stateless
-            or not self._settings.is_compared(self._code, content.cluster_version)
-        ):
+        self.is_uncompared = not (is_known or self._is_stateless)
+        if not (self.is_uncompared and self._settings.is_compared(self._code, content.cluster_version)):
             return newest, None
 
         def decode_older(snapshot: Snapshot) -> Start | None:
@@ -202,7 +200,7 @@ class GatewaySnapshots:
             return newest, None
         facts = {"begin": begin, "end": newest.position}
         _LOG.info("the code has changed, so its state is compared", extra={"facts": facts})
-        self.position = newest.position
+        self.position, self.is_uncompared = newest.position, False
         return older, Reference(newest.position, content.state, content.code, content.has_routes)
 
     async def _fetch(self, saved: SavedState, at_least: Position) -> None:
