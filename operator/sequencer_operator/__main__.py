@@ -128,7 +128,7 @@ def release(
         float, typer.Option("--wait-seconds", help="Timeout, in seconds.", min=1.0)
     ] = 60.0,
 ) -> None:
-    """Remove the operator's finalizers from all clusters and readers, so that they can be deleted without it.
+    """Remove the operator's finalizers from all resources, so that they can be deleted without it.
 
     The data stays. A running operator stops making changes for 15 seconds; uninstall it within this time.
     """

@@ -23,7 +23,7 @@ KEPT_S = 15.0
 
 
 async def release_all(wait_s: float, *, namespace: str) -> int:
-    """Remove the finalizers from all clusters and readers; data and cursors stay.
+    """Remove the finalizers from all clusters, gateways and readers; data and cursors stay.
 
     Args:
         wait_s: Timeout, in seconds.

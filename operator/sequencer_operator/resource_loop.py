@@ -261,6 +261,11 @@ class Reconciler:
         for action in actions:
             try:
                 await self._applier.apply(owner, found["metadata"]["resourceVersion"], action, orders)
+            except OrderRefusedError as error:
+                if action.reason is not Reason.ABANDONED:
+                    raise
+                logger.warning("%s/%s: %s; continuing the deletion", owner.namespace, owner.name, error)
+                continue
             except KubeError as error:
                 refusal = refusal_of(owner, action, error, before)
                 if refusal is None:

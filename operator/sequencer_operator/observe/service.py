@@ -35,9 +35,9 @@ from sequencer_operator.plan.node_config import bracketed
 from sequencer_operator.plan.permissions import (
     MEMBERS,
     OPERATOR,
+    group_name,
     logged_name,
     pod_tls,
-    reader_name,
     service_identity,
     service_permissions,
 )
@@ -131,8 +131,10 @@ async def observe_service(
             else cluster.status.tls.identities.get(own)
         )
         facts = replace(facts, tls=tls, awaits_permissions=known != digest(service_permissions(name, spec)))
-    needs_leader = spec.kind is not ServiceKind.GATEWAY or (
-        spec.starts_with is not None and facts.set is None
+    needs_leader = (
+        spec.kind is not ServiceKind.GATEWAY
+        or (spec.starts_with is not None and facts.set is None)
+        or facts.owner.deleted_at is not None
     )
     if cluster is None or identity is None or (not needs_leader and facts.backup is None):
         return ObservedService(facts, "", {}, admin)
@@ -189,7 +191,9 @@ async def _ask_leader(
     """Add what the leader knows about the service. If it does not answer fully, the facts have no leader."""
     facts = replace(facts, performance=leader.performance)
     if facts.spec.kind is not ServiceKind.MACHINE:
-        name = reader_name(facts.owner.name, facts.spec) if facts.spec.kind is ServiceKind.READER else None
+        # The order that frees a deleted gateway group would delete a reader of the same name.
+        is_sought = facts.spec.kind is ServiceKind.READER or facts.owner.deleted_at is not None
+        name = group_name(facts.owner.name, facts.spec) if is_sought else None
         return _with_holder(
             replace(
                 facts,

@@ -69,7 +69,7 @@ def service_permissions(name: str, spec: StateMachineServiceSpec) -> JsonObject:
         own = {"groups": [reader], "sessions": f"{reader}/"}
         return own | ({"read": "all"} if spec.publish is None else common)
     if spec.kind is ServiceKind.GATEWAY:
-        group = _option(spec.args, "--group") or name
+        group = group_name(name, spec)
         return common | {"ask": "all", "groups": [group], "sessions": f"{group}/"}
     register = "all" if spec.publish is None else spec.client_schemas
     return common | {"run": logged_name(name, spec), "register": register}
@@ -85,6 +85,13 @@ def logged_name(name: str, spec: StateMachineServiceSpec) -> str | int:
 def reader_name(name: str, spec: StateMachineServiceSpec) -> str:
     """Return the name of a resource's reader in the log."""
     return _option(spec.args, "--name") or name
+
+
+def group_name(name: str, spec: StateMachineServiceSpec) -> str:
+    """Return the name of the role group of a resource's gateways or readers."""
+    return (
+        reader_name(name, spec) if spec.kind is ServiceKind.READER else _option(spec.args, "--group") or name
+    )
 
 
 def all_permissions(

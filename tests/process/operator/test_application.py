@@ -77,3 +77,19 @@ def test_an_application_starts_together_and_its_reader_is_replaced_stopped_and_d
         assert (readers(), instances()) == ([], set())
 
     play(tmp_path, story)
+
+
+def test_a_deleted_gateway_frees_the_log(tmp_path):
+    async def story(stage):
+        def holder():
+            return stage.dev.statuses()[1].retention.holder
+
+        stage.build("bank:1")
+        spec = {"clusterRef": "main", "kind": "Gateway", "entrypoints": ["office:Door"], "replicas": 1}
+        stage.put("door", spec | {"args": ["--name", "0", "--timeout", "5"]})
+        await stage.until(lambda: (found := holder()) and found.name == "door", "the hold of the group")
+        stage.kube.remove(SERVICES, "door")
+        await stage.until(lambda: (SERVICES, "trading", "door") not in stage.kube.objects, "the deletion")
+        await stage.until(lambda: holder() is None, "the end of the hold")
+
+    play(tmp_path, story)

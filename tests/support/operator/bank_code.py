@@ -59,6 +59,7 @@ _OFFICE = """
 from bank import Paid
 from msgspec import Struct
 from sequencer.connectors.sql import Projection, Table
+from sequencer.gateway import Gateway
 from sequencer.reader import Delivery
 from sequencer.reader import handles as reads
 from sequencer.state_machine import Context, StateMachine, handles, message
@@ -91,6 +92,10 @@ class Report(Projection):
         if counted.balance < 0:
             raise ValueError("an overdraft")
         self.execute("INSERT INTO counted VALUES ($1, $2)", counted.payments, counted.balance)
+
+
+class Door(Gateway):
+    pass
 """
 AUDIT = {"clusterRef": "main", "entrypoints": ["office:Audit"]}
 REPORT = {"clusterRef": "main", "kind": "Reader", "entrypoints": ["office:Report"]}

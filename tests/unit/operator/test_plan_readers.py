@@ -11,7 +11,14 @@ from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.cluster_status import RestoreState
 from sequencer_operator.node_answers import node_facts
 from sequencer_operator.plan import judge_service, plan_service
-from sequencer_operator.plan.actions import ApplyObject, DeletePod, LogOrder, PatchObject, SetFinalizer
+from sequencer_operator.plan.actions import (
+    ApplyObject,
+    DeletePod,
+    LogOrder,
+    PatchObject,
+    Reason,
+    SetFinalizer,
+)
 from sequencer_operator.plan.log_facts import LoggedReader, PerformanceFacts, Slowness
 from sequencer_operator.plan.names import READER_FINALIZER
 from sequencer_operator.plan.permissions import service_permissions
@@ -193,6 +200,35 @@ def test_only_the_policy_delete_removes_a_cursor(facts, expected):
     assert steps(facts) == expected
 
 
+def deleted_gateway(**more):
+    """Return a deleted gateway whose pods have ended."""
+    return replace(deleted(kind="Gateway", deletionPolicy="Retain", **more), reader=None, cluster_version=6)
+
+
+GATEWAY_DELETIONS = {
+    "its pods run": (replace(deleted_gateway(), set=running().set), [{"replicas": 0}]),
+    "its pods are ending": (replace(deleted_gateway(), pods=running().pods), []),
+    "its pods have ended": (deleted_gateway(), [DELETE, "gone"]),
+    "no leader": (replace(deleted_gateway(), leader=None), []),
+    "no leader for long": (replace(deleted_gateway(age_s=300), leader=None), ["gone"]),
+    "groups hold no log yet": (replace(deleted_gateway(), cluster_version=5), ["gone"]),
+    "a reader has its name": (replace(deleted_gateway(), reader=replace(WORKING, holder="")), ["gone"]),
+    "the cluster is being deleted": (replace(deleted_gateway(), is_cluster_deleted=True), ["gone"]),
+    "its pods are orphaned": (deleted_gateway(finalizers=["orphan"]), ["gone"]),
+}
+
+
+@pytest.mark.parametrize(("facts", "expected"), GATEWAY_DELETIONS.values(), ids=GATEWAY_DELETIONS)
+def test_a_deleted_gateway_holds_no_log(facts, expected):
+    assert steps(facts) == expected
+
+
+@pytest.mark.parametrize(("age_s", "reason"), [(0, Reason.DELETED), (300, Reason.ABANDONED)])
+def test_a_group_that_is_active_elsewhere_delays_the_deletion_only_for_a_while(age_s, reason):
+    order, _ = plan_service(deleted_gateway(age_s=age_s, args=["--group=doors"]))
+    assert (order.path, order.reason) == ("/v1/readers/doors/orders", reason)
+
+
 def test_a_deleted_reader_without_the_finalizer_is_left_to_kubernetes():
     facts = deleted()
     assert plan_service(replace(facts, owner=replace(facts.owner, finalizers=()))) == []
@@ -202,7 +238,7 @@ def test_a_deleted_reader_without_the_finalizer_is_left_to_kubernetes():
     ("kind", "first", "names"),
     [
         ("Machine", [], {"services": ["risk", "till"], "readers": ["report"]}),
-        ("Gateway", [], {"services": ["risk"], "readers": ["report"]}),
+        ("Gateway", ["finalizer"], {"services": ["risk"], "readers": ["report"]}),
         ("Reader", ["finalizer"], {"services": ["risk"], "readers": ["report", "till"]}),
     ],
 )

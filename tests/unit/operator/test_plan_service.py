@@ -18,6 +18,7 @@ from sequencer_operator.api.service import (
 from sequencer_operator.plan import Action, judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, CreateObject, DeleteObject, DeletePod, PatchObject
 from sequencer_operator.plan.facts import Identity, Owner, PodFacts, SetFacts
+from sequencer_operator.plan.names import READER_FINALIZER
 from sequencer_operator.plan.refusal import Refusal, Writes
 from sequencer_operator.plan.service.rollout import plan_replacements
 from sequencer_operator.plan.service.stateful_set import service_template_hash
@@ -38,7 +39,14 @@ GATEWAY = {
 def facts_of(spec: dict[str, Any]) -> ServiceFacts:
     """Return the facts of a new service without any objects, whose cluster runs."""
     return ServiceFacts(
-        owner=Owner(kind="StateMachineService", name="risk", namespace="trading", uid="u", generation=1),
+        owner=Owner(
+            kind="StateMachineService",
+            name="risk",
+            namespace="trading",
+            uid="u",
+            generation=1,
+            finalizers=(READER_FINALIZER,) * (spec.get("kind") is ServiceKind.GATEWAY),
+        ),
         spec=StateMachineServiceSpec(**spec),
         status=StateMachineServiceStatus(),
         now=NOW,

@@ -1,10 +1,10 @@
-"""What only readers need: their conditions, and the release of their hold on the log when the resource is deleted.
+"""The conditions of readers, and the release of a reader's or gateway group's hold when its resource is deleted.
 
 The pods of a reader are those of a gateway: one is active, and is replaced last. A finalizer keeps a
 deleted resource:
 
 1. Its pods end. An instance that still ran would store its cursor again.
-2. The leader releases its hold. With the policy `Delete`, it also removes the cursor.
+2. The leader releases its hold. With the policy `Delete`, it also removes the cursor of a reader.
 3. The finalizer is removed, in the same round: the answer of the leader proves the commit, and its status does not.
 
 Invariant: cursor and hold stay if the cluster is deleted too, if the resource is paused, or if its pods are orphaned.
@@ -25,19 +25,20 @@ from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.log_facts import VERSION_WITH_READERS
 from sequencer_operator.plan.names import READER_FINALIZER
 from sequencer_operator.plan.performance import reader_verdicts, slow_claim
-from sequencer_operator.plan.permissions import reader_name
+from sequencer_operator.plan.permissions import group_name
 from sequencer_operator.plan.service.announcement import finalization_advice
 from sequencer_operator.plan.service_facts import ServiceFacts
 
 DELETION_MAX: Final = timedelta(minutes=5)
 _VERSION_WITH_RETIREMENT: Final = 5
+_VERSION_WITH_GROUP_HOLDS: Final = 6
 _OUTAGES: Final = {"reader_stopped", "reader_off"}
 """Verdicts under which a reader does no work, although its pods are ready."""
 
 
 def plan_finalizer(facts: ServiceFacts) -> list[Action]:
-    """Add the finalizer to a reader, before the log can know it."""
-    if facts.spec.kind is not ServiceKind.READER or READER_FINALIZER in facts.owner.finalizers:
+    """Add the finalizer to a reader or gateway, before the log can know it."""
+    if facts.spec.kind is ServiceKind.MACHINE or READER_FINALIZER in facts.owner.finalizers:
         return []
     return [SetFinalizer(name=READER_FINALIZER, is_present=True, reason=Reason.MISSING)]
 
@@ -49,6 +50,10 @@ def plan_release(facts: ServiceFacts) -> list[Action]:
         return []
     done = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.DELETED)
     if facts.spec.paused or facts.identity is None or facts.is_cluster_deleted or _is_orphaned(facts):
+        return [done]
+    is_gateway = facts.spec.kind is ServiceKind.GATEWAY
+    if is_gateway and facts.reader is not None:
+        # A reader has the name of the group, so the group holds nothing.
         return [done]
     if running := [one.name for one in (facts.set, facts.canary_set) if one is not None and one.replicas]:
         # Without their StatefulSet, the pods would no longer be among the facts.
@@ -66,10 +71,14 @@ def plan_release(facts: ServiceFacts) -> list[Action]:
     # fault: retained-reader-loses-its-cursor
     is_retained = facts.spec.deletion_policy is not DeletionPolicy.DELETE
     kind, needed = ("retire", _VERSION_WITH_RETIREMENT) if is_retained else ("delete", VERSION_WITH_READERS)
+    reason = Reason.DELETED
+    if is_gateway:
+        # Only the leader's refusal shows a gateway that is active elsewhere.
+        kind, needed, reason = "delete", _VERSION_WITH_GROUP_HOLDS, Reason.ABANDONED if is_overdue else reason
     if facts.cluster_version < needed or facts.is_log_closed:
         return [done]
-    path = f"/v1/readers/{reader_name(facts.owner.name, facts.spec)}/orders"
-    return [LogOrder(leader=facts.leader, path=path, body={"kind": kind}, reason=Reason.DELETED), done]
+    path = f"/v1/readers/{group_name(facts.owner.name, facts.spec)}/orders"
+    return [LogOrder(leader=facts.leader, path=path, body={"kind": kind}, reason=reason), done]
 
 
 def _is_orphaned(facts: ServiceFacts) -> bool:
