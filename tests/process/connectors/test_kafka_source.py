@@ -188,6 +188,36 @@ class TestSource:
             scene.follow(problem, "skip")
             wait_for_all(commands, range(3001))
 
+    def test_records_at_offsets_that_kafka_has_lost_are_not_left_out(self, broker, scene, name, commands):
+        """The first partition has grown past the source's offset again, and the second one has not."""
+        grown, short = topics = [broker.create_topic() for _ in range(2)]
+        broker.send(grown, texts(range(3)))
+        broker.send(short, texts(range(3, 6)))
+
+        def source():
+            return scene.reader(Receiver, name, brokers=broker.address, topics=topics)
+
+        def wait_for_count(count):
+            wait_for(lambda: len(commands()) >= count or None, f"{count} commands")
+
+        with broker.losing(grown, short), source():
+            broker.send(grown, texts(range(6, 46)))
+            broker.send(short, texts(range(46, 50)))
+            wait_for_count(50)
+        broker.send(grown, texts(range(50, 100)))
+        broker.send(short, texts(range(100, 102)))
+        with source():
+            for topic, offset in ((short, 7), (grown, 43)):
+                problem = scene.obstacle(name, "gap", 0, offset)
+                expect_with(problem.text, topic=topic)
+                # The first one exits with 1, because the source stops again.
+                scene.run("reader", "skip", *problem.steps[-1].arguments)
+            wait_for_count(102)
+        # Records of the old epoch and of the new one are in front of its offsets now.
+        with source():
+            broker.send(short, texts([102]))
+            wait_for_all(lambda: sorted(commands()), range(103))
+
     def test_a_missing_offset_and_a_recreated_topic_need_a_decision(self, broker, scene, name, commands):
         topic = broker.create_topic()
         broker.send(topic, texts([0]))

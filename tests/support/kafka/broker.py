@@ -6,6 +6,7 @@ A start takes several seconds of CPU time, so the tests of a file share one brok
 import base64
 import functools
 import json
+import os
 import secrets
 import shutil
 import signal
@@ -135,6 +136,18 @@ class Broker:
             self._process.kill()
             self._process.wait(WAIT_S)
             self._process = None
+
+    @contextmanager
+    def losing(self, *topics: str) -> Iterator[None]:
+        """Lose the records that the block adds to partition 0, and begin a new leader epoch, as an unclean election."""
+        segments = [self._directory / "data" / f"{topic}-0" / f"{0:020}.log" for topic in topics]
+        sizes = {segment: segment.stat().st_size for segment in segments}
+        yield
+        self.stop()
+        for segment, size in sizes.items():
+            os.truncate(segment, size)
+        self.start()
+        wait_for(lambda: all(map(self.partitions, topics)) or None, "the leaders of the partitions")
 
     def pause(self) -> None:
         """Let the broker accept connections without answering."""

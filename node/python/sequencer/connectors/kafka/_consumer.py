@@ -1,4 +1,9 @@
-"""Reads the committed records of a source's topics, and maps them to commands. Calls to Kafka block."""
+"""Reads the committed records of a source's topics, and maps them to commands. Calls to Kafka block.
+
+After an unclean election, Kafka gives lost offsets to other records, which have a later leader epoch. A consumer
+notices that only if it has fetched from the partition before. So each one begins a little in front of its offset, and
+compares the epochs there with the one in the source's marks.
+"""
 
 import operator
 import time
@@ -25,6 +30,8 @@ _SUMMARY_BYTES_MAX: Final = 15_000
 """Room for the offsets in a cursor record. A partition takes up to 9 bytes, and a topic about 40 and its name."""
 _LINGER_S: Final = 0.01
 """Longest wait for more records behind the first one of a batch."""
+_LOOK_BACK: Final = 16
+"""Offsets that a consumer reads again. The last ones may be markers of transactions, or aborted records."""
 _CHECK_EVERY_S: Final = 1.0
 """Interval at which a source asks for the ends of its partitions. An idle one also looks for new partitions."""
 
@@ -67,6 +74,10 @@ class Records(Connection):
         self._batch_size = source.batch_size
         self._first_offsets = source.first_offsets
         self._topics: dict[str, Topic] = {}
+        self._epochs: dict[tuple[str, int], int] = {}
+        """Latest leader epoch among the fetched records of each partition."""
+        self._resuming: dict[tuple[str, int], int] = {}
+        """Next offset of each partition in which the consumer still reads old records."""
         self._check_due = self._ends_due = 0.0
         self._asked: dict[Partition, list[Future[Any]]] = {}
         """Unanswered requests for the stable end and the high end of each partition."""
@@ -103,10 +114,17 @@ class Records(Connection):
                 raise _obstacles.recreated(
                     name, topic.id, earliest, latest, known=known, given=self._given_offsets(name), used=used
                 )
+            self._epochs |= {(name, partition): epoch for partition, epoch in known.epochs.items()}
+            for partition, offset in enumerate([*known.next, *[0] * topic.partitions][: topic.partitions]):
+                begin = offset
+                if partition in known.epochs:
+                    self._resuming[name, partition] = offset
+                    begin = max(earliest[partition], offset - _LOOK_BACK)
+                    if offset > latest[partition]:
+                        latest[partition] = self._first_replaced(name, partition, latest[partition])
+                places.append(TopicPartition(name, partition, begin))
             if obstacle := _obstacles.missing_offsets(name, known, earliest, latest):
                 raise obstacle
-            wanted = [*known.next, *[0] * topic.partitions][: topic.partitions]
-            places += [TopicPartition(name, partition, offset) for partition, offset in enumerate(wanted)]
         if not beginnings:
             self._open_consumer({}).assign(places)
         return beginnings
@@ -134,6 +152,7 @@ class Records(Connection):
 
         Raises:
             TopicsChanged: See there.
+            Obstacle: Kafka has given offsets that the source has read to other records.
         """
         consumer = self._consumer
         assert consumer is not None  # noqa: S101  # `assign` comes first
@@ -149,19 +168,57 @@ class Records(Connection):
         mark = Mark([(name, self._topics[name].id) for name in self._names], [])
         commands: list[msgspec.Struct] = []
         sound, broken = self._until_error(records)
+        sound = deque(filter(self._is_new, sound))
+        oldest_ms = next((record.timestamp()[1] for record in sound if record.error() is None), 0)
         fill, failure = mapper.filler(sound, mark, commands, skipped), None
         while sound and failure is None:
             failure = self._ask(fill)
         failure = failure or broken
+        for run in mark.runs:
+            run.epoch = self._epochs.get((self._names[run.topic], run.partition), -1)
         ends = {(self._names[run.topic], run.partition): run.end for run in mark.runs}
         waiting = sum(
             consumer.get_watermark_offsets(TopicPartition(*place), cached=True)[1] - end
             for place, end in ends.items()
         )
-        oldest_ms = next((record.timestamp()[1] for record in records if record.error() is None), 0)
         return Batch(
             mark, commands, max(oldest_ms, 0) * 1_000_000, waiting > self._batch_size, failure, self._ends()
         )
+
+    def _is_new(self, record: Message) -> bool:
+        """Note the epoch of a new record, or check that of an old one. The end of a partition has none."""
+        name, partition = place = record.topic() or "", record.partition() or 0
+        epoch = record.leader_epoch() if record.error() is None else None
+        if place in self._resuming:
+            if (offset := record.offset() or 0) < (wanted := self._resuming[place]):
+                if epoch is not None and epoch > self._epochs[place]:
+                    ends = [*[0] * partition, self._first_replaced(name, partition, offset)]
+                    known = TopicOffsets(self._topics[name].id, [*[0] * partition, wanted])
+                    raise _obstacles.missing_offsets(name, known, ends, ends) or TopicsChanged
+                return False
+            del self._resuming[place]
+        if epoch is not None:
+            self._epochs[place] = epoch
+        return True
+
+    def _first_replaced(self, name: str, partition: int, high: int) -> int:
+        """Return the offset behind the last record in front of `high` that the source has read. Ends the consumer."""
+        consumer, low = self._open_consumer({}), self._offsets(name, OffsetSpec.earliest())[partition]
+        while low < high:
+            middle = (low + high) // 2
+            consumer.assign([TopicPartition(name, partition, middle)])
+            found = deque[Message]()
+            while not found:
+                self._check_time("deliver a record")
+                found, failure = self._until_error(consumer.consume(1, SLICE_S))
+                if failure is not None:
+                    raise failure
+            self._extend()
+            if found[0].error() is None and (found[0].leader_epoch() or 0) <= self._epochs[name, partition]:
+                low = middle + 1
+            else:
+                high = middle
+        return high
 
     def _ends(self) -> dict[Partition, End | None] | None:
         """Return the ends once Kafka has answered. It never waits, so a lost broker delays no other partition."""

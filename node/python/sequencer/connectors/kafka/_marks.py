@@ -14,6 +14,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from sequencer._native import Frame, decode_record
+from sequencer._records._reader_records import READER_DATA_BYTES_MAX
 from sequencer.types import FrameKind
 
 _MARK: Final = b"kafka-mark:1:"
@@ -28,12 +29,14 @@ class Run(msgspec.Struct, array_like=True, gc=False):
         topic: Index in `Mark.topics`.
         offsets: Those of the records that have a command.
         end: Offset to read next, once all these commands are in the log.
+        epoch: No record in front of `end` has a later leader epoch of Kafka; -1 if that is unknown.
     """
 
     topic: int
     partition: int
     offsets: list[int]
     end: int
+    epoch: int = -1
 
 
 class Mark(msgspec.Struct, frozen=True, array_like=True):
@@ -48,10 +51,15 @@ class Mark(msgspec.Struct, frozen=True, array_like=True):
 
 
 class TopicOffsets(msgspec.Struct, frozen=True, array_like=True):
-    """The id of a topic, and the next offset of each partition. That of a later partition is 0."""
+    """The id of a topic, and the next offset of each partition. That of a later partition is 0.
+
+    Attributes:
+        epochs: By partition, the `epoch` of its last run, if that is known.
+    """
 
     id: str
     next: list[int]
+    epochs: dict[int, int] = {}
 
 
 Offsets: TypeAlias = Mapping[str, TopicOffsets]
@@ -75,8 +83,11 @@ class Summary(msgspec.Struct, frozen=True):
     used: list[int] = []
 
     def encode(self) -> bytes:
-        """Return the data."""
-        return SUMMARY + msgspec.msgpack.encode(self)
+        """Return the data. The limit for the number of partitions counts only offsets, so epochs may find no room."""
+        if len(data := SUMMARY + msgspec.msgpack.encode(self)) <= READER_DATA_BYTES_MAX:
+            return data
+        offsets = {name: TopicOffsets(topic.id, topic.next) for name, topic in self.offsets.items()}
+        return SUMMARY + msgspec.msgpack.encode(msgspec.structs.replace(self, offsets=offsets))
 
     @classmethod
     def decode(cls, data: bytes) -> "Summary | None":
@@ -88,12 +99,19 @@ class Summary(msgspec.Struct, frozen=True):
 
 def apply_mark(offsets: Offsets, mark: Mark, commands: int) -> dict[str, TopicOffsets]:
     """Return the offsets behind a mark and the first `commands` of its commands."""
-    result = {name: TopicOffsets(topic.id, topic.next.copy()) for name, topic in offsets.items()}
+    result = {
+        name: TopicOffsets(topic.id, topic.next.copy(), topic.epochs.copy())
+        for name, topic in offsets.items()
+    }
     for name, topic_id in mark.topics:
         if name not in result or result[name].id != topic_id:
             result[name] = TopicOffsets(topic_id, [])
     for run in mark.runs:
-        partitions = result[mark.topics[run.topic][0]].next
+        topic = result[mark.topics[run.topic][0]]
+        topic.epochs.pop(run.partition, None)
+        if run.epoch >= 0:
+            topic.epochs[run.partition] = run.epoch
+        partitions = topic.next
         partitions += [0] * (run.partition + 1 - len(partitions))
         if commands < len(run.offsets):
             partitions[run.partition] = run.offsets[commands]

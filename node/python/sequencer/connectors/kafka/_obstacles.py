@@ -185,7 +185,11 @@ def recreated(
 def missing_offsets(
     name: str, known: TopicOffsets, earliest: Sequence[int], latest: Sequence[int]
 ) -> Obstacle | None:
-    """Return the obstacle for the partitions of a topic that lack their next offset; None if there is none."""
+    """Return the obstacle for the partitions of a topic that lack their next offset; None if there is none.
+
+    Args:
+        latest: For a partition that has lost records, the first offset that it has given to another record since.
+    """
     wanted = [*known.next, *[0] * len(earliest)][: len(earliest)]
     nearest = [
         min(max(offset, low), high) for offset, low, high in zip(wanted, earliest, latest, strict=True)
@@ -193,16 +197,18 @@ def missing_offsets(
     if not (wrong := [partition for partition, offset in enumerate(wanted) if offset != nearest[partition]]):
         return None
     first = wrong[0]
+    skip = "go on at the nearest offsets that it has"
     if wanted[first] < nearest[first]:
         what = f"Kafka has deleted offsets {wanted[first]} to {nearest[first] - 1}, which this source has not read,"
     else:
         what = f"Kafka has lost offsets {nearest[first]} to {wanted[first] - 1}, which this source has read,"
+        skip = "read the records that take their place"
     others = f" Partitions with such a gap: {len(wrong)}." if len(wrong) > 1 else ""
     return Obstacle(
         f"gap {known.id} {first} {wanted[first]}",
         f"{what} in topic {name}, partition {first}.{others}",
         retry="if Kafka has them again",
-        skip="go on at the nearest offsets that it has",
+        skip=skip,
         remedy=Mark([(name, known.id)], [Run(0, partition, [], nearest[partition]) for partition in wrong]),
     )
 
@@ -228,7 +234,7 @@ def shared_subject(beginnings: Mark) -> str:
 def begin_at(offsets: Offsets) -> Mark:
     """Return the mark that sets all offsets of these topics."""
     runs = [
-        Run(index, partition, [], offset)
+        Run(index, partition, [], offset, topic.epochs.get(partition, -1))
         for index, topic in enumerate(offsets.values())
         for partition, offset in enumerate(topic.next)
     ]
