@@ -191,6 +191,7 @@ def healthy() -> dict[str, str]:
             fix("is_expected", session=session): always(is_open),
             fix("is_held", session=session): always(not is_open),
             fix("unsent_messages", session=session): always(0),
+            fix("unconfirmed_bytes", session=session): always(1 << 20),
         }
     found |= {
         member("disk_free_bytes"): always(7_200_000),

@@ -91,6 +91,12 @@ CASES: list[Case] = [
         "5000 messages wait for the FIX session acme of trading/fix.",
     ),
     (
+        "SequencerFixReportsUnconfirmed",
+        {fix("unconfirmed_bytes", session="closed"): always(40 << 20)},
+        {**OF_FIX, "session": "closed"},
+        "40MiB of reports wait in memory for the FIX session closed of trading/fix.",
+    ),
+    (
         # The first failure of this process.
         "SequencerFixMappingFails",
         {fix("mapping_errors_total"): "_x40 1+0x100"},

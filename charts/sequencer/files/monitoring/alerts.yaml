@@ -467,6 +467,16 @@ groups:
             {{ $labels.namespace }}/{{ $labels.group }}.
           runbook_url: docs/guides/alerts.md#sequencerfixsessionbehind
 
+      - alert: SequencerFixReportsUnconfirmed
+        expr: max by (namespace, group, session) (sequencer_fix_unconfirmed_bytes) > 32 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $value | humanize1024 }}B of reports wait in memory for the FIX session {{ $labels.session }} of
+            {{ $labels.namespace }}/{{ $labels.group }}.
+          runbook_url: docs/guides/alerts.md#sequencerfixreportsunconfirmed
+
       # The counter has no series before its first event, which `increase` would miss.
       - alert: SequencerFixMappingFails
         expr: |
