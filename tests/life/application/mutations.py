@@ -9,7 +9,7 @@ from life.planting import Mutation, always, borrow, insert, omit, replace, retur
 MUTATIONS = {
     # Messages.
     "unhandled-input-is-dropped-silently": Mutation(
-        insert("self._native.announce(4)"), hint=5, needs="garbage|skip"
+        replace("if _: f(_)", "f(4)"), hint=5, needs="garbage|skip"
     ),
     "invalid-output-is-committed": Mutation(replace("decode = _", "decode = len"), hint=7, needs="rare|long"),
     "unread-output-is-passed": Mutation(

@@ -35,7 +35,7 @@ def skip(
         bool,
         typer.Option(
             "--force",
-            help="Skip the message although the reader has not stopped at it. If it has, forget the oldest of 64 skips.",
+            help="Skip the message even if the reader has not stopped at it. If it has, forget the oldest of 64 skips.",
         ),
     ] = False,
     wait: WaitOption = REACTION_WAIT_S,
