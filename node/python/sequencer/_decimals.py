@@ -58,9 +58,9 @@ def describe_long_decimal(value: object, where: str) -> str:
     return ""
 
 
-def describe_unfit_amount(message: msgspec.Struct) -> str:
+def describe_unfit_amount(value: object, where: str = "") -> str:
     """Name a decimal that a client may not send, with the remedy; empty if there is none."""
-    for path, one in _decimals_in(message, type(message).__qualname__):
+    for path, one in _decimals_in(value, where or type(value).__qualname__):
         exponent = one.as_tuple().exponent
         if not isinstance(exponent, int) or one.adjusted() >= AMOUNT_WHOLE_DIGITS_MAX:
             return (

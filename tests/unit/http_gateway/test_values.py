@@ -47,11 +47,11 @@ def make(body, **in_url):
 
 
 def test_integers_may_be_text_and_decimals_stay_exact():
-    body = """{"orderId": "9007199254740993", "price": 12345678901234567.89, "ratio": 0.5, "name": "7", "side": "1",
+    body = """{"orderId": "9007199254740993", "price": 12345678901234.56789, "ratio": 0.5, "name": "7", "side": "1",
         "ways": [{"type": "Card", "number": "2"}, {"type": "Cash", "number": "3"}], "sizes": {"4": ["5", "6"]}}"""
     order = make(body)
     assert order == Order(
-        2**53 + 1, Decimal("12345678901234567.89"), 0.5, "7", Side.BUY, (Card(2), Cash("3")), {4: (5, "6")}
+        2**53 + 1, Decimal("12345678901234.56789"), 0.5, "7", Side.BUY, (Card(2), Cash("3")), {4: (5, "6")}
     )
     for as_text in (False, True):
         assert make(write_json(order, integers_as_text=as_text).decode()) == order
@@ -64,7 +64,7 @@ def test_integers_may_be_text_and_decimals_stay_exact():
     [
         *(
             f'{{"price": {one}}}'
-            for one in ('"NaN"', '"Infinity"', '"sNaN"', "1e39", '"1e-39"', "1e9999999999999999999")
+            for one in ('"NaN"', '"Infinity"', '"sNaN"', "1e15", '"1e-19"', "1e9999999999999999999")
         ),
         *(
             f'{{"orderId": {one}}}'

@@ -248,7 +248,8 @@ def desk(tmp_path):
     log.start(Desk)
     for key, account in enumerate(("bob", "ann", "bob")):
         log.advance(10)
-        places.append(log.publish(Order(Request(str(key)), account, is_open=key != 1)))
+        order = Order(Request(str(key)), account, lines=(Line(Decimal("1.50")),), is_open=key != 1)
+        places.append(log.publish(order))
     for frame in log.frames:
         disk.frame(frame)
     disk.write()

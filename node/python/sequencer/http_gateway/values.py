@@ -1,7 +1,7 @@
 """Makes a message from the JSON, the path and the query string of a request, and JSON from an answer.
 
 Invariant: a message gets only values that its class declares, and that are safe to compute with: integers of 64 bits,
-finite floats, decimals of 38 digits, and text without the character 0, which PostgreSQL refuses.
+finite floats, decimals that a service accepts, and text without the character 0, which PostgreSQL refuses.
 """
 
 import dataclasses
@@ -14,11 +14,11 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct, inspect
 
+from sequencer._decimals import describe_unfit_amount
 from sequencer.http_gateway.refusals import Refusal, invalid
 from sequencer.state_machine.message_check import check_nothing_ignored
 from sequencer.state_machine.requests import Request, request_field
 
-_DIGITS_MAX: Final = 38
 _INTEGER: Final = re.compile(r"-?(0|[1-9][0-9]{0,19})")
 _NUMBER: Final = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?([eE][-+]?[0-9]{1,3})?")
 _DECODE: Final = msgspec.json.Decoder(float_hook=Decimal).decode
@@ -266,9 +266,8 @@ def _check_value(value: Any, name: str, anchored: Sequence[str]) -> None:  # noq
         if not math.isfinite(value):
             raise ValueError(f"`{name}` must be finite")
     elif isinstance(value, Decimal):
-        _, digits, exponent = value.as_tuple()
-        if not isinstance(exponent, int) or max(len(digits), len(digits) + exponent, -exponent) > _DIGITS_MAX:
-            raise ValueError(f"`{name}` must be a finite decimal of at most {_DIGITS_MAX} digits")
+        if why := describe_unfit_amount(value, f"`{name}`"):
+            raise ValueError(why)
     elif isinstance(value, Struct):
         inner = msgspec.structs.astuple(value)
     elif isinstance(value, dict):
