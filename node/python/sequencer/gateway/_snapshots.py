@@ -183,8 +183,9 @@ class GatewaySnapshots:
             return None, None
         content = newest.content
         is_known = self._code == content.code or self._code in (content.versions or Versions()).equal
-        self.is_uncompared = not (is_known or self._is_stateless)
-        if not (self.is_uncompared and self._settings.is_compared(self._code, content.cluster_version)):
+        is_compared = self._settings.is_compared(self._code, content.cluster_version)
+        self.is_uncompared = is_compared and not (is_known or self._is_stateless)
+        if not self.is_uncompared:
             return newest, None
 
         def decode_older(snapshot: Snapshot) -> Start | None:
