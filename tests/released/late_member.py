@@ -7,11 +7,13 @@ from sequencer.types import Position
 from support.processes.dev_cluster import wait_for
 
 PAYLOAD = bytes(4000)
+BLOCK_BYTES = 1 << 20
 
 
 def join_after_a_trim(cluster: MixedCluster, behind: int) -> int:
     """Trim members 1 and 2 beyond a position, start member 3, and compare the logs; return their end."""
-    begin = trim_past(cluster, behind)
+    # A leader repeats its first append, which has a whole block of the log, also after a trim.
+    begin = trim_past(cluster, behind + BLOCK_BYTES, messages=300)
     cluster.start(3)
     end = cluster.wait_until_all_agree()
     assert cluster.admin(3).status().positions.start > behind
@@ -19,7 +21,7 @@ def join_after_a_trim(cluster: MixedCluster, behind: int) -> int:
     return end
 
 
-def trim_past(cluster: MixedCluster, position: int) -> int:
+def trim_past(cluster: MixedCluster, position: int, messages: int = 40) -> int:
     """Publish, and trim the logs of the two running members beyond a position.
 
     Returns:
@@ -31,7 +33,7 @@ def trim_past(cluster: MixedCluster, position: int) -> int:
     ):
 
         def look() -> int | None:
-            floor = session.publish_many([PAYLOAD] * 40)[-8]
+            floor = session.publish_many([PAYLOAD] * messages)[-8]
             run(CURRENT, "trim", str(floor), *cluster.admin_access)
             starts = [status.positions.start if (status := cluster.status(node)) else 0 for node in (1, 2)]
             return floor if min(starts) > position else None
