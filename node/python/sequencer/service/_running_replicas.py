@@ -25,11 +25,15 @@ class RunningReplicas:
         self.numbers: list[int] | None = None
 
     def have_ended(self, now_s: float) -> bool:
-        """Return whether the leader is known to have no other replica. Until then, keep asking it."""
-        if self.numbers != [] and now_s >= self._due_s and not self._request.is_open:
+        """Return whether the leader is known to have too few others to answer. Until then, keep asking it.
+
+        With `agree` above 1, those that remain wait for this replica, and report no digest before that.
+        """
+        are_too_few = self.numbers is not None and len(self.numbers) < self._settings.agree
+        if not are_too_few and now_s >= self._due_s and not self._request.is_open:
             service = self._settings.service
             self._request.send(lookup_request("replicas", str(service)), source_id=service)
-        return self.numbers == []
+        return are_too_few
 
     def forget(self) -> None:
         """Use no reply to an earlier question."""
