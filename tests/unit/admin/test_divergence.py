@@ -163,6 +163,22 @@ def test_a_faulty_fastest_replica_halts_while_the_third_is_down(desk):
     assert (desk.deposit(100), answers(desk)) == (500, (5, 5))
 
 
+@pytest.mark.parametrize("third", ["down", "hung", "up"])
+def test_each_later_difference_of_a_replica_that_was_outvoted_needs_a_majority_too(desk, third):
+    first, second, _ = start_three(desk)
+    second.kernel.machine(FreeTill).cents -= 7
+    answer_first(desk, 2, lambda: desk.bank.deposit(100))
+    second = desk.start(FreeTill, 1, 2, may_fail=True, standby=False)
+    assert desk.deposit(100) == 300
+    if third == "down":
+        desk.stop(3)
+    desk.programs[3].is_paused = third == "hung"
+    (second if third == "up" else first).kernel.machine(FreeTill).cents -= 7
+    answer_first(desk, 2, lambda: desk.bank.deposit(100))
+    desk.cluster.run(1.5)
+    assert desk.deposit(100) == (500 if third == "up" else 393)
+
+
 @pytest.mark.parametrize("is_released", [False, True])
 def test_two_of_three_that_agree_go_on_also_through_a_rolling_restart(desk, monkeypatch, is_released):
     hosts = start_three(desk)

@@ -274,6 +274,7 @@ impl Ledger {
                     last_digest: 0,
                     progress: ServiceProgress::default(),
                     reports: Vec::new(),
+                    differed_at: Position::START,
                     skips: Vec::new(),
                     skipped_at: Position::START,
                     verified: start.map_or(at, |it| it.from),
@@ -343,7 +344,12 @@ impl Ledger {
                 state.progress = ServiceProgress { epoch, applied, k, digest: progress.digest };
             }
             Body::Divergence(report) => {
-                push_bounded(&mut state.reports, (epoch, report.replica), REPORTS_MAX)
+                if self.version >= ClusterVersion::FENCE {
+                    state.differed_at = state.differed_at.max(fields.cause);
+                }
+                if !state.reports.contains(&(epoch, report.replica)) {
+                    push_bounded(&mut state.reports, (epoch, report.replica), REPORTS_MAX);
+                }
             }
             Body::Skip => {
                 push_bounded(&mut state.skips, fields.cause, SKIPS_MAX);

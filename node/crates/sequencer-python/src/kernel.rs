@@ -240,11 +240,12 @@ impl Engine {
     }
 
     /// Return a value that changes with each new difference, report or undecodable message.
-    fn troubles(&self) -> PyResult<(u32, usize, u64, bool)> {
+    fn troubles(&self) -> PyResult<(u32, u64, u64, bool)> {
         let engine = self.engine()?;
         let bad_inputs = engine.bad_input_counts().iter().sum();
         let differs = engine.divergence().or(engine.observed_difference()).is_some();
-        Ok((engine.epoch(), engine.reported().count(), bad_inputs, differs))
+        let reports = engine.reported().fold(0, |sum: u64, it| sum.wrapping_add(it.expected | 1));
+        Ok((engine.epoch(), reports, bad_inputs, differs))
     }
 
     fn outputs<'py>(&self, py: Python<'py>, limit_bytes: usize) -> PyResult<Option<Batch<'py>>> {

@@ -313,7 +313,9 @@ impl ReplicaState {
         let sequencer_wire::Divergence { replica, what, expected, actual } = report;
         let (epoch, k, cause) = (head.epoch, head.sequence, head.cause);
         let found = Divergence { epoch, k, cause, replica, what, expected, actual };
-        self.reported.entry(replica).or_insert(found);
+        // The doubt begins at the first difference. The hashes of a later one make it another report, which no earlier majority has outvoted.
+        let first = self.reported.entry(replica).or_insert(found);
+        (first.expected, first.actual) = (expected, actual);
     }
 
     fn diverge(&mut self, head: &Head<'_>, expected: u64, actual: u64) {

@@ -78,4 +78,7 @@ class Majority:
         if other["outvotes"] is None:
             # A replica of release 0.4.0 keeps running only if it agrees.
             return bool(other["mode"] == "running" and other["position"] >= self._read_to)
+        if self._outvoted and other["position"] < self._read_to:
+            # Its vote may concern an earlier report of the same replica.
+            return False
         return all(one.replica in other["outvotes"] for one in self._open)

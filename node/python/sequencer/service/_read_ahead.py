@@ -104,7 +104,8 @@ class ReadAhead:
                 and not is_take_over(item[PAYLOAD])
             ):
                 report = read_report(item)
-                self.reported.setdefault(report.replica, report)
+                first = self.reported.get(report.replica, report)
+                self.reported[report.replica] = first._replace(expected=report.expected, actual=report.actual)
 
     def unreadable(self, limits: Iterable[tuple[int, int]], *, before: Position) -> str:
         """Describe the first message between the stop and a switch that the next version could not read, if any.

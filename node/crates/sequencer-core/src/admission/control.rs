@@ -1,8 +1,8 @@
 //! Admission rules for requests of operators and tools: registrations, reports, and requests with an encoded body.
 
 use sequencer_wire::{
-    Body, CloseReason, Continuation, Divergence, FrameKind, NamedRequest, Position, Reporter, Retention,
-    Schema, SchemaOwner, Service,
+    Body, CloseReason, ClusterVersion, Continuation, Divergence, FrameKind, NamedRequest, Position, Reporter,
+    Retention, Schema, SchemaOwner, Service,
 };
 
 use super::sessions::check_range;
@@ -80,10 +80,12 @@ impl Core {
     fn admit_report(&mut self, head: &Head, report: &Divergence, now: Now) -> Ruling {
         check_range("replica", u64::from(report.replica), 0, u64::from(Reporter::TakeOver.number()) - 1)?;
         let state = self.known_service(head.source_id)?;
-        // Only the first report of a replica matters; later ones follow from it. An abandoned epoch needs no further reports. The ledger keeps a limited
-        // number of reports, and new ones could evict the report that marks the epoch as abandoned.
+        // An abandoned epoch needs no further reports. The ledger keeps a limited number of reports, and new ones could evict the report that marks the
+        // epoch as abandoned.
         let is_abandoned = state.is_abandoned() && head.epoch == state.current.epoch;
-        if is_abandoned || state.reports.contains(&(head.epoch, report.replica)) {
+        // A replica that has recovered may be the only witness of a later difference, which needs a majority of its own.
+        let is_later = self.ledger.version() >= ClusterVersion::FENCE && head.cause > state.differed_at;
+        if is_abandoned || (!is_later && state.reports.contains(&(head.epoch, report.replica))) {
             return Ok(Outcome::AlreadyAdmitted { last: 0 });
         }
         self.append_control(head, &Body::Divergence(*report), false, now)

@@ -399,6 +399,7 @@ fn take_service(reader: &mut Reader<'_>) -> Option<ServiceState> {
         progress,
         reports,
         skips,
+        differed_at: Position::START,
         skipped_at: Position::START,
         verified: Position(reader.u64()?),
         pending: None,

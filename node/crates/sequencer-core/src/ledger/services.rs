@@ -69,6 +69,8 @@ pub struct ServiceState {
     pub progress: ServiceProgress,
     /// Epoch and replica of each divergence report, oldest first.
     pub reports: Vec<(u32, u32)>,
+    /// Latest cause of a divergence report since cluster version 6; 0 for none.
+    pub differed_at: Position,
     /// Positions of frames that the replicas skip, oldest request first.
     pub skips: Vec<Position>,
     /// Position of the newest `skip` frame since cluster version 5; 0 for none.

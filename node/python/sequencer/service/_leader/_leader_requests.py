@@ -66,7 +66,7 @@ class LeaderRequests:
         schemas: Owners of schemas, according to the log read so far.
         may_mark: False once the leader has refused a marker for good.
         is_reported: Whether the leader has acknowledged the divergence report.
-        is_report_new: Whether the log had no report of this replica and epoch before.
+        is_report_new: Whether the log had no report of this difference before.
         reported_at: Newest position whose digest entered the log by a report of this replica.
     """
 

@@ -1,6 +1,6 @@
 //! The part of the core's snapshot that follows each service since cluster version 5: its strict epochs, its skips in them, and the digest of its last output.
 //!
-//! Since version 6, the number of its rules follows each epoch, and the newest report on invariants stands at the end.
+//! Since version 6, the number of its rules follows each epoch, and the latest divergence and the newest report on invariants stand at the end.
 
 use std::sync::Arc;
 
@@ -28,6 +28,7 @@ pub(super) fn put_strict(writer: &mut Writer<'_>, service: &ServiceState, versio
         writer.u64(*timer);
     }
     if version >= ClusterVersion::FENCE {
+        writer.u64(service.differed_at.0);
         writer.varint(versions.invariants.is_some().into());
         if let Some(report) = &versions.invariants {
             [report.at, report.position, report.held_at].iter().for_each(|position| writer.u64(position.0));
@@ -54,7 +55,11 @@ pub(super) fn take_strict(
     let count = reader.count(16).filter(|count| *count <= FINAL_SKIPS_MAX)?;
     versions.final_skips =
         (0..count).map(|_| Some((Position(reader.u64()?), reader.u64()?))).collect::<Option<_>>()?;
-    if version >= ClusterVersion::FENCE && reader.count(1).filter(|count| *count <= 1)? == 1 {
+    if version < ClusterVersion::FENCE {
+        return Some(());
+    }
+    service.differed_at = Position(reader.u64()?);
+    if reader.count(1).filter(|count| *count <= 1)? == 1 {
         versions.invariants = Some(InvariantReport {
             at: Position(reader.u64()?),
             position: Position(reader.u64()?),

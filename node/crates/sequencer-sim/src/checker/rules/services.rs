@@ -40,7 +40,7 @@ pub(crate) struct ServiceModel {
     /// Applied position and output sequence of the newest progress report in each epoch.
     progress: BTreeMap<u32, (Position, u64)>,
     /// Epoch and replica of each divergence report.
-    reports: BTreeSet<(u32, u32)>,
+    reports: BTreeMap<(u32, u32), Position>,
     skips: BTreeSet<Position>,
     /// Position of the last verified snapshot, which releases nothing.
     verified: Position,
@@ -297,7 +297,7 @@ impl ServiceModel {
             last_k: 0,
             last_cause: at,
             progress: BTreeMap::new(),
-            reports: BTreeSet::new(),
+            reports: BTreeMap::new(),
             skips: BTreeSet::new(),
             verified: at,
             hold_bytes_max: 0,
@@ -364,9 +364,10 @@ impl ServiceModel {
                 format!("replica {replica} of service {id} on {epoch} at {}", frame.at),
             ));
         }
-        if !self.reports.insert((epoch, replica)) {
+        let cause = frame.fields.cause;
+        if self.reports.insert((epoch, replica), cause).is_some_and(|before| cause <= before) {
             return Err((
-                "a replica reports once per epoch",
+                "a replica reports each difference once",
                 format!("replica {replica} of service {id} on {epoch} again at {}", frame.at),
             ));
         }

@@ -89,7 +89,7 @@ fn progress_goes_forward_in_each_epoch() {
 }
 
 #[test]
-fn a_replica_reports_once_an_epoch() {
+fn a_replica_reports_each_difference_once() {
     let mut script = Script::new();
     script.service(4);
     let cause = script.tick();
@@ -97,7 +97,7 @@ fn a_replica_reports_once_an_epoch() {
         |replica| Body::Divergence(Divergence { replica, what: Diverged::Output, expected: 1, actual: 2 });
     script.write(caused(4, 1, 1, cause), report(1));
     script.write(caused(4, 1, 1, cause), report(2));
-    script.breaks("a replica reports once per epoch", caused(4, 1, 2, cause), report(1));
+    script.breaks("a replica reports each difference once", caused(4, 1, 2, cause), report(1));
     let unknown = "a replica reports only on existing epochs";
     script.breaks(unknown, caused(4, 2, 1, cause), report(1));
     script.breaks(unknown, caused(4, 0, 1, cause), report(1));
