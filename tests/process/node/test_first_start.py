@@ -24,22 +24,29 @@ def has_log(site, member):
     return (site.host(f"node-{member}") / "data" / "log").exists()
 
 
-@pytest.mark.parametrize("is_blackout", [False, True], ids=["peers run", "peers start later"])
-def test_a_late_founder_joins_and_creates_no_second_log_after_the_loss_of_its_disk(tmp_path, is_blackout):
+@pytest.mark.parametrize("lost", [(3,), (2, 3)], ids=["one disk", "two disks and a silent member"])
+def test_founders_wait_for_each_other_and_create_no_second_log_after_the_loss_of_disks(tmp_path, lost):
+    def start_and_wait(*members):
+        for one in members:
+            site.start(f"node-{one}", START)
+        wait_for(lambda: all("peers" in readiness(site, one)["reason"] for one in members), "their wait")
+
     with Site(tmp_path) as site:
         site.configure_cluster(3)
-        site.start("node-1", START)
-        site.start("node-2", START)
+        start_and_wait(1, 2)
+        site.start("node-3", START)
         site.wait_for_leader()
-        site.start("node-3", START)
-        wait_for(lambda: all(len(readiness(site, one)["known_members"]) == 2 for one in (1, 2)), "node 3")
-        site.stop(*site.nodes[0 if is_blackout else 2 :])
-        shutil.rmtree(site.host("node-3") / "data")
-        site.start("node-3", START)
-        if is_blackout:
-            wait_for(lambda: "peer" in readiness(site, 3)["reason"], "the wait for a peer")
+        wait_for(lambda: len(readiness(site, 1)["known_members"]) == 2, "all members at member 1")
+        site.stop(*(site.nodes if 2 in lost else site.nodes[2:]))
+        for one in lost:
+            shutil.rmtree(site.host(f"node-{one}") / "data")
+        if 2 in lost:
+            start_and_wait(*lost)
             site.start("node-1", START)
-        lost = site.processes["node-3"]
-        wait_for(lambda: lost.poll() is not None or has_log(site, 3), "the decision of node 3")
-        assert (lost.poll(), has_log(site, 3)) == (1, False)
-        assert "One disk" in (tmp_path / "node-3.log").read_text()
+        else:
+            site.start("node-3", START)
+        for one in lost:
+            process = site.processes[f"node-{one}"]
+            wait_for(lambda: process.poll() is not None or has_log(site, one), "a decision")  # noqa: B023
+            assert (process.poll(), has_log(site, one)) == (1, False)
+            assert "One disk" in (tmp_path / f"node-{one}.log").read_text()

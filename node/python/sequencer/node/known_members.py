@@ -3,8 +3,9 @@
 It would vote as if it had acknowledged nothing. Its own disk cannot tell it from a founder that starts late, and the
 list of members has both. So each node notes the members that have connected to it, and names them in `/readyz`.
 
-Invariant: a node creates a log only after a peer has answered, and only if no peer that answers knows its data. A node
-that knows no admin endpoint of a peer has nobody to ask, and the only founder of a cluster does not wait.
+Invariant: a node creates a log only if no peer that answers knows its data. A founder waits for all other founders,
+since a silent one may have the only log that is left. A later member waits for any peer. A node that knows no admin
+endpoint of a peer has nobody to ask.
 """
 
 import hashlib
@@ -59,7 +60,7 @@ class KnownMembers:
 def require_new_member(
     config: NodeConfig, describe: Callable[[Problem], None], environment: Environment = SYSTEM
 ) -> None:
-    """Wait until a peer says that this member has never run. Peers answer before they have a log themselves.
+    """Wait until the peers say that this member has never run. Peers answer before they have a log themselves.
 
     Args:
         describe: Called with the reason of a wait, for probes.
@@ -68,18 +69,23 @@ def require_new_member(
         NotFormattedError: A peer knows the member.
     """
     peers = {one.id: at for one in config.peers if (at := admin_endpoint_of(config, one.id, one.address))}
-    is_alone, is_told = [one.id for one in config.founders] == [config.node], False
+    founders = {one.id for one in config.founders}
+    silent, is_told = set(peers), False
     while peers:
         answers = {peer: _ask(config, at, environment) for peer, at in peers.items()}
         for peer, answer in answers.items():
             if isinstance(answer, Readiness) and _digest(config.cluster, config.data) in answer.known_members:
                 raise _lost(config, peer)
-        if is_alone or any(isinstance(one, Readiness) for one in answers.values()):
+        silent -= {peer for peer, one in answers.items() if isinstance(one, Readiness)}
+        if silent.isdisjoint(founders) if config.node in founders else len(silent) < len(peers):
             return
         if not is_told:
-            is_told, text = True, "the node creates its log once the admin endpoint of a peer answers"
+            is_told, text = (
+                True,
+                "the node creates its log once the admin endpoints of its peers have answered",
+            )
             describe(Problem("opening_log", text))
-            _LOG.info(text, extra={"facts": {"why": " ".join(map(str, answers.values()))}})
+            _LOG.info(text, extra={"facts": {"why": " ".join(str(answers[peer]) for peer in silent)}})
         environment.clock.sleep(_RETRY_S)
 
 
