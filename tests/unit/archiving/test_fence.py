@@ -100,6 +100,17 @@ def test_a_site_that_returns_right_behind_its_replacement_does_not_act(site):
     assert (refusal(site), query_refusal(site), consents(site)) == ("replaced", "replaced", [])
 
 
+@pytest.mark.parametrize("given", [(), STORES])
+def test_skipped_stores_that_name_a_replacement_open_no_second_site(site, given):
+    stores = [ObjectStore(site.url(one), environment=site.cluster.environment) for one in STORES]
+    restore_cluster(stores, cluster=str(uuid4()), is_replacement=True, assume_dead=True, wait_s=0)
+    come_back(site)
+    with pytest.raises(ConfigError) as raised:
+        activate(site, *given, skipped=[site.url(one) for one in STORES])
+    assert problem_of(raised.value).code == "replacement_finished"
+    assert (refusal(site), consents(site)) == ("site_fenced", [])
+
+
 @pytest.mark.parametrize("gone", ["clusters", "."], ids=["empty", "missing"])
 @pytest.mark.parametrize("is_archiving", [False, True], ids=["archiver starts", "archiver runs on"])
 def test_stores_that_are_filled_again_have_lost_the_replacement_and_lift_no_fence(site, is_archiving, gone):
@@ -263,8 +274,8 @@ def test_a_replaced_site_stays_closed_if_its_stores_are_emptied_or_skipped(site)
     come_back(site, 0)
     site.start(*STORES)
     replace(site, *STORES)
-    unchecked(site, *STORES, skipped=STORES)
     fill_again(site, *STORES)
+    unchecked(site, *STORES, skipped=STORES)
     unchecked(site, *STORES)
     unchecked(site, *STORES, skipped=STORES[:1])
     site.program.kill()

@@ -83,7 +83,7 @@ class BackupAdmin:
         records which stores were skipped.
 
         Args:
-            skipped: URLs of the stores that a person has given up.
+            skipped: URLs of the stores that a person has given up. One that names a finished replacement still counts.
             instead_of: UUID of the cluster whose place a copy takes: its original, or the successor of that. This is a
                 person's word that it is down. It is replaced for good, which takes 10 s.
 
@@ -95,6 +95,7 @@ class BackupAdmin:
         """
         from sequencer._records._bodies import activating_bodies
         from sequencer.backup import StoredActivation, without_skipped
+        from sequencer.backup._activation import require_none_in_skipped
         from sequencer.backup._fence import fence_report
         from sequencer.object_store import ObjectStore
 
@@ -107,6 +108,8 @@ class BackupAdmin:
             )
         urls = without_skipped(connection.stores, skipped)
         stores = [ObjectStore(url, environment=self._admin.environment) for url in urls]
+        for url in dict.fromkeys([*(one for one in connection.stores if one not in urls), *skipped]):
+            require_none_in_skipped(url, connection.cluster, self._admin.environment)
         facts = self._facts()
         stored = StoredActivation(
             stores, connection.cluster, log.end(), skipped, instead_of=instead_of, facts=facts

@@ -6,15 +6,18 @@ from sequencer._problems import Problem, Step
 from sequencer.backup._family import Family, in_write_order, is_among, require_stores
 from sequencer.backup._fence import FenceFacts, is_marked
 from sequencer.backup._replacement import (
+    finished_replacement,
     forget_replacement,
     holder_of,
     note_reopening,
+    replacement_finished,
     require_withdrawable,
 )
 from sequencer.backup._restore_steps import existing_origin, last_state
 from sequencer.backup._store_names import store_name
 from sequencer.backup._succession import Succession, has_acted
-from sequencer.errors import ConfigError
+from sequencer.environment import Environment
+from sequencer.errors import ConfigError, SequencerError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -138,6 +141,21 @@ class StoredActivation:
             "with all stores, and activate the new cluster.",
             path="cluster",
         )
+
+
+def require_none_in_skipped(url: str, cluster: str, environment: Environment) -> None:
+    """Ask a store that a person has given up. It may fail in any way, but an answer counts more than their word.
+
+    Raises:
+        ConfigError: The store names a finished replacement.
+    """
+    try:
+        store = ObjectStore(url, must_exist=True, environment=environment)
+        by = finished_replacement(store, cluster)
+    except SequencerError:
+        return
+    if by is not None:
+        raise replacement_finished(cluster, by)
 
 
 def _unchecked(cluster: str, why: str, emptied: str | None = None) -> ConfigError:

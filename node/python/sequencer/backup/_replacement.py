@@ -188,17 +188,22 @@ def require_withdrawable(store: ObjectStore, cluster: str, *, withdraws: bool) -
         UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or cannot be written.
     """
     if (by := next(successors(store, cluster, withdraws=withdraws), None)) is not None:
-        text = f"Cluster {by} has replaced cluster {cluster}, and may have acted since. So this one stays closed."
-        steps = (
-            Step("Use that cluster."),
-            Step(
-                "To return to this site, replace that cluster in turn: run {command} with the same stores.",
-                "backup restore",
-                ("--cluster", by, "--replace", "--into", "DIRECTORY"),
-            ),
-        )
-        problem = Problem("replacement_finished", text, {"cluster": cluster, "replacement": by}, steps)
-        raise problem.error(ConfigError, path="cluster")
+        raise replacement_finished(cluster, by)
+
+
+def replacement_finished(cluster: str, by: str) -> ConfigError:
+    """Return the error for an attempt to open a cluster whose replacement has finished."""
+    text = f"Cluster {by} has replaced cluster {cluster}, and may have acted since. So this one stays closed."
+    steps = (
+        Step("Use that cluster."),
+        Step(
+            "To return to this site, replace that cluster in turn: run {command} with the same stores.",
+            "backup restore",
+            ("--cluster", by, "--replace", "--into", "DIRECTORY"),
+        ),
+    )
+    problem = Problem("replacement_finished", text, {"cluster": cluster, "replacement": by}, steps)
+    return problem.error(ConfigError, path="cluster")
 
 
 def successors(store: ObjectStore, cluster: str, *, withdraws: bool = False) -> Iterator[str]:

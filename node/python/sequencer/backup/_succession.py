@@ -99,7 +99,7 @@ def _refusal(cluster: str, old: str) -> ConfigError:
         ),
         Step(
             "To give them up, make sure that that cluster is down, and run {command} with the same stores. It can "
-            "then never act again.",
+            "then not come back. One that still runs is closed only by its archiver.",
             "backup activate",
             ("--instead-of", old),
         ),
