@@ -168,6 +168,15 @@ class Both(Sampled):
             self.paid(rare, delivery)
 
 
+def test_the_samples_of_a_short_log_cover_all_of_it_also_in_one_transaction():
+    sink, checkpoint = Both(), Checkpoint(cluster="c", position=0, token=1)
+    dispatcher, payload = Dispatcher(sink), msgspec.msgpack.encode({"number": 1})
+    batch = [(at, at + 64, 1, FrameKind.MESSAGE, 1, 1, 1, 301, 1, 0, payload) for at in range(0, 64_000, 64)]
+    ends = dispatcher.pass_from(checkpoint, Origins(())).prepare(sink, batch)
+    taken = Sampler(sink, dispatcher, Both._normal_effects).taken(checkpoint, batch, ends)
+    assert sum(one.count for one in taken.samples) == len(batch)
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_each_sample_has_all_messages_of_its_schema_whatever_the_batches(seed):
     dice, sink = random.Random(seed), Both()  # noqa: S311

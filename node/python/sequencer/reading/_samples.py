@@ -32,7 +32,7 @@ from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, END, SCHEMA_ID
 
 MESSAGES_MAX: Final = 64
-"""Of one sample. It also bounds the work for each schema in a transaction."""
+"""Of one sample. Once all samples are in use, it also bounds the work for each schema in a transaction."""
 SAMPLES_MAX: Final = 32
 """Bounds the size of a checkpoint, and the time of a start. Beyond it, each schema keeps its newest sample."""
 _LOG_BYTES_MAX: Final = 1 << 20
@@ -74,8 +74,9 @@ class Sampler:
             indexes[item[SCHEMA_ID]].append(index)
         samples = {one.at: one for one in checkpoint.samples}
         for schema, own in indexes.items():
-            sample = self._growing.get(schema) if len(own) <= MESSAGES_MAX else None
-            for index in own[-MESSAGES_MAX:]:
+            room = MESSAGES_MAX * max(1, SAMPLES_MAX - len(samples))
+            sample = self._growing.get(schema) if len(own) <= room else None
+            for index in own[-room:]:
                 if sample and (
                     sample.count == MESSAGES_MAX or inputs[index][END] - sample.at > _LOG_BYTES_MAX
                 ):
