@@ -318,7 +318,8 @@ class GatewayCanary:
     def _error(self, difference: str) -> ChangedStateError:
         return ChangedStateError(
             f"Version {self._code} of the gateway differs, and has not taken the role: {difference}. "
-            f"{self._consent('If that is intended')}"
+            f"{self._consent('If that is intended')} If the state changes, first raise `state_version`, or the new "
+            "code continues the old state."
         )
 
     def _consent(self, condition: str) -> str:
