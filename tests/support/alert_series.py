@@ -178,6 +178,7 @@ def healthy() -> dict[str, str]:
             replica("unanswered_request_seconds", number): always(3),
             gateway("save_is_failing", number): always(0),
             replica("bad_inputs_total", number, reason="undecodable"): always(0),
+            replica("violated_invariants", number): always(0),
             member("replica_behind_seconds", service="risk", replica=number): always(0),
             gateway("state", number, state="active"): always(number == "0"),
             gateway("lag_bytes", number): always(100),

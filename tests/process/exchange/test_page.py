@@ -158,6 +158,8 @@ def test_when_its_gateway_is_gone_it_goes_on_at_the_other_with_nothing_lost_or_t
             await log_in(page, "token-1")
             await expect(page.locator("#asks tbody tr")).to_have_text(["10110"])
             # Of two orders, only one enters the log, and the client does not receive its decision.
+            # A heartbeat would notice the lapse, and put the page on standby before that.
+            east.gateway._audience._heard_s = float("inf")
             east.link.is_lapsed = True
             await page.locator("#quantity").press("Enter")
             await wait_for_answer(page, "sent", "buy", 1, 100)

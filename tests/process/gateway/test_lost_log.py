@@ -37,7 +37,8 @@ def test_a_gateway_ends_when_its_log_is_replaced_and_then_skips_its_snapshot(tmp
             cluster.leader()
             addresses = list(cluster.addresses.values())
             with Client(addresses, cluster=cluster.name) as client, client.open_session("other") as session:
-                session.publish(b"another history")
+                # The new log must reach beyond the gateway's position, however many ticks the old one had.
+                session.publish_many([b"another history"] * 2000)
             gateway.resume()
             assert gateway.wait() != ExitCode.OK
             expect(gateway.text().splitlines()[-1])

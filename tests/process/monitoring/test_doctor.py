@@ -59,7 +59,7 @@ def findings(connection, *codes, **settings):
 
 
 def test_faults_of_members_clocks_and_disks(tmp_path, capsys, monkeypatch):
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, version=1) as cluster:
         connection = connection_to(cluster)
         nodes = ["--node", ",".join(connection.admin_endpoints)]
         findings(connection)

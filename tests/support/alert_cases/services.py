@@ -34,6 +34,12 @@ CASES: list[Case] = [
         "Service trading/risk has stopped at a message that its code cannot process.",
     ),
     (
+        "SequencerInvariantViolated",
+        {replica("violated_invariants"): f"0+0x44 1+0x{STEPS}"},
+        SERVICE,
+        "The state of service trading/risk violates an invariant.",
+    ),
+    (
         "SequencerServiceSkipsInputs",
         {replica("bad_inputs_total", reason="undecodable"): f"0+0x44 1+0x{STEPS}"},
         SERVICE,
