@@ -1,5 +1,6 @@
 """A site that has stood still asks its stores. The whole archiver and real replicas run on a stepped cluster."""
 
+import contextlib
 import shutil
 from pathlib import Path
 from uuid import uuid4
@@ -15,7 +16,9 @@ from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.object_store import ObjectStore
 from support.environment import outage
 from support.logs.stored import DEAD
+from support.machines.switching_bank import FreeTill
 from support.stepped.backup import Backup
+from support.stepped.replicas import start_replica
 
 STORES = ("one", "two")
 
@@ -98,6 +101,18 @@ def test_a_site_that_returns_right_behind_its_replacement_does_not_act(site):
     site.start(*STORES)
     site.cluster.run_until(lambda: site.cluster.status().retention.is_replaced)
     assert (refusal(site), query_refusal(site), consents(site)) == ("replaced", "replaced", [])
+
+
+def test_a_replica_fences_a_site_that_runs_on_without_its_archiver(site):
+    come_back(site, 0)
+    stores = [ObjectStore(site.url(one), environment=site.cluster.environment) for one in STORES]
+    with contextlib.ExitStack() as stack:
+        start_replica(site.cluster, stack, site.directory, FreeTill, stores=tuple(map(site.url, STORES)))
+        site.cluster.run(SILENCE_S)
+        site.cluster.requester.publish(b"message")
+        restore_cluster(stores, cluster=str(uuid4()), is_replacement=True, assume_dead=True, wait_s=0)
+        site.cluster.run(SILENCE_S)
+        assert (refusal(site), query_refusal(site)) == ("site_fenced", "site_fenced")
 
 
 @pytest.mark.parametrize("given", [(), STORES])

@@ -8,6 +8,7 @@
 //! 4. A healthy cluster needs a moment for that, so requests first wait. They are refused only after [`PATIENCE_NS`].
 //! 5. Copies, drills and closed clusters get no fence, and a restored cluster begins without one. Until its archiver names a store, its hold without a
 //!    name stands for the stores of the restore.
+//! 6. A site that runs on is closed by its archiver. In case that is down, a replica that finds a finished replacement in a store sends `fenced` itself.
 //!
 //! Invariant: in a cluster with stores, each prefix of the log that reaches beyond a silence contains its fence. A new leader's first frame therefore keeps
 //! the time from before the silence. So no crash or election loses a fence.
@@ -118,6 +119,14 @@ impl Core {
         self.fence_silence(now)?;
         self.check_not_replaced()?;
         self.ledger.fence().map_or(Ok(()), |_| Err(Refusal::SiteFenced))
+    }
+
+    /// Admits the fence of a program that has found a replacement in a store.
+    pub(crate) fn admit_fence(&mut self, now: Now) -> Ruling {
+        if self.ledger.fence().is_some() || !self.is_guarded() {
+            return Ok(Outcome::AlreadyAdmitted { last: 0 });
+        }
+        self.append_record(0, &Record::Fenced, false, now)
     }
 
     pub(crate) fn admit_fence_report(&mut self, report: FenceReport<'_>, now: Now) -> Ruling {

@@ -108,7 +108,7 @@ named! {
         ExpectationWithdrawn "expectation_withdrawn" since 4, Carrier::Typed(21);
         /// A build of a service, reader or gateway begins to answer.
         Build(body: Build<'a>) "build" since 5, Carrier::Typed(24);
-        /// The site has stood still, so another one may have replaced it. Only the leader writes this record.
+        /// Another site may have replaced this one: it has stood still, or a replica has found that in a store.
         Fenced "fenced" since 6, Carrier::Typed(25);
         /// No store names a replacement, so the cluster acts again.
         FenceLifted(body: FenceReport<'a>) "fence_lifted" since 6, Carrier::Typed(26);

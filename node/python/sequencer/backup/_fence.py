@@ -22,7 +22,7 @@ from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import fitting_text
 from sequencer.backup._family import is_among
 from sequencer.backup._origin import read_origin
-from sequencer.backup._replacement import holder_of
+from sequencer.backup._replacement import finished_replacement, holder_of
 from sequencer.backup._store_names import store_name
 from sequencer.errors import ConfigError, CorruptionError, SequencerError
 from sequencer.object_store import ObjectStore
@@ -91,6 +91,15 @@ def fence_report(
     names = fitting_text(" ".join(ask(facts, stores, cluster, skipped)))
     position = 0 if facts.fence is None else facts.fence.position
     return encode_record("fence_lifted", fence=position, asked_ns=facts.now_ns, skipped=names)[2]
+
+
+def fence_if_replaced(facts: FenceFacts, stores: Sequence[ObjectStore], cluster: str) -> bytes | None:
+    """Return the body that fences an open cluster, if a store with a hold names a finished replacement. This blocks."""
+    for store in stores:
+        with suppress(SequencerError):
+            if is_among(store, (one.store for one in facts.stores)) and finished_replacement(store, cluster):
+                return encode_record("fenced")[2]
+    return None
 
 
 def _ask_stores_with_holds(

@@ -99,7 +99,7 @@ def _refusal(cluster: str, old: str) -> ConfigError:
         ),
         Step(
             "To give them up, make sure that that cluster is down, and run {command} with the same stores. It can "
-            "then not come back. One that still runs is closed only by its archiver.",
+            "then not come back. One that still runs acts until it learns of this from a store.",
             "backup activate",
             ("--instead-of", old),
         ),

@@ -1,4 +1,4 @@
-"""Lifts the fence of a cluster that has stood still, once the stores of this program name no replacement."""
+"""Lifts the fence of a cluster once the stores of this program name no replacement, and puts one up if they do."""
 
 import logging
 import math
@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import msgspec
 
 from sequencer._backoff import Backoff
-from sequencer.backup._fence import SILENCE_S, FenceFacts, fence_report
+from sequencer.backup._fence import SILENCE_S, FenceFacts, fence_if_replaced, fence_report
 from sequencer.client._facts import lookup_request
 from sequencer.environment import Environment
 from sequencer.errors import SequencerError
@@ -38,6 +38,7 @@ class FenceWatch:
 
     Args:
         every_s: Time between two questions while there is no fence.
+        fences: Whether to look for a replacement of an open cluster. The archiver does that itself, and closes it.
 
     Attributes:
         answer: The newest one; None until a leader has answered.
@@ -51,10 +52,13 @@ class FenceWatch:
         environment: Environment,
         *,
         every_s: float,
+        fences: bool = False,
     ) -> None:
         self._send, self._stores, self._cluster, self._every_s = send, stores, cluster, every_s
         self._clock, self._time = environment.clock.monotonic, environment.clock.time
         self._executor = cache(partial(environment.executor, "fence", 1))
+        self._looker = cache(partial(environment.executor, "replacement", 1)) if fences else None
+        self._looking: Future[bytes | None] | None = None
         self._pause = Backoff(_RETRY_S_MIN, _RETRY_S_MAX)
         self._due_s = self._clock() + every_s
         self._is_asking = False
@@ -74,6 +78,11 @@ class FenceWatch:
 
     def turn(self) -> None:
         """Take the next step if it is due, and return at once."""
+        if (looking := self._looking) is not None and looking.done():
+            self._looking = None
+            if (body := looking.result()) is not None:
+                _LOG.warning("a store says that another cluster has replaced this one, so it is fenced")
+                self._send(body, lambda _: None)
         if (reading := self._reading) is not None:
             if reading.done():
                 self._reading = None
@@ -93,6 +102,8 @@ class FenceWatch:
             self._pause.reset()
             self._told = ""
             self._ask_in(self._every_s)
+            if self._looker and self._looking is None and facts.stores and facts.is_open:
+                self._looking = self._looker().submit(fence_if_replaced, facts, self._stores, self._cluster)
         else:
             self._reading = self._executor().submit(fence_report, facts, self._stores, self._cluster)
 

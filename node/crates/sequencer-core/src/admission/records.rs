@@ -47,9 +47,8 @@ impl Core {
             Record::ServicesExpected(expectation) => self.admit_expectation(&expectation, now),
             Record::ExpectationWithdrawn => self.withdraw_expectation(service, now),
             Record::FenceLifted(report) => self.admit_fence_report(report, now),
-            Record::Restored(_) | Record::Fenced => {
-                Err(Refusal::ReservedKind { kind: FrameKind::ClusterVersion })
-            }
+            Record::Fenced => self.admit_fence(now),
+            Record::Restored(_) => Err(Refusal::ReservedKind { kind: FrameKind::ClusterVersion }),
             _ => unreachable!("an envelope contains only typed records"),
         }
     }

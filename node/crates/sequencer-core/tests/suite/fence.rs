@@ -98,7 +98,16 @@ fn only_a_recent_report_about_the_newest_fence_counts() {
     let woken = Now { wall_ns: at(desk.now_ms).wall_ns + HOUR_NS, ..at(desk.now_ms) };
     let request = Request::Record { service: 0, replica: 0, envelope: &before.encode().body };
     assert_eq!(desk.node.core.request(&request, woken).result, Err(Refusal::ReportOutdated));
-    assert!(matches!(send(&mut desk, Record::Fenced), Err(Refusal::ReservedKind { .. })));
+}
+
+#[test]
+fn a_program_puts_up_one_fence_at_a_time() {
+    let mut desk = stored(ClusterVersion::FENCE);
+    assert!(publish(&mut desk).is_ok());
+    assert!(send(&mut desk, Record::Fenced).is_ok());
+    let fence = desk.node.core.ledger().fence();
+    assert!(fence.is_some() && send(&mut desk, Record::Fenced).is_ok() && publish(&mut desk).is_err());
+    assert_eq!(desk.node.core.ledger().fence(), fence);
 }
 
 #[test]

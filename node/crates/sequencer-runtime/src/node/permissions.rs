@@ -47,7 +47,7 @@ pub(crate) fn is_of_replicas(command: &Command<'_>) -> bool {
         record,
         Some(ExportWanted(_) | ExportPart(_) | Exported(_) | Converted(_) | Void(_) | Objection(_))
     ) || matches!(record, Some(Record::FenceLifted(report)) if report.skipped.0.is_empty())
-        || matches!(record, Some(Record::InvariantsChecked(_)))
+        || matches!(record, Some(Record::InvariantsChecked(_) | Record::Fenced))
         || is_find_base(command)
 }
 

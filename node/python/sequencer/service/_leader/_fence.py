@@ -1,4 +1,4 @@
-"""Lets a replica that has the stores lift a fence, so that a cluster comes back without its archiver."""
+"""Lets a replica that has the stores lift or put up a fence, so that neither depends on the archiver."""
 
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -24,6 +24,6 @@ def watch_fence(
             lambda reply, _: on_reply(reply), FrameKind.CLUSTER_VERSION, body, source_id=settings.service
         )
 
-    watch = FenceWatch(send, stores, settings.cluster, environment, every_s=_EVERY_S)
+    watch = FenceWatch(send, stores, settings.cluster, environment, every_s=_EVERY_S, fences=True)
     leader.at_change.append(watch.wake)
     return watch
