@@ -139,15 +139,17 @@ def test_two_events_of_one_handler_never_share_an_id(server):
         @handles(Paid)
         def paid(self, paid, delivery):
             for side in ("from", "to"):
-                self.post("leg.booked", side, delivery, key=side if paid.to == "keyed" else None)
+                key = {"keyed": side, "one key": "same"}.get(paid.to)
+                self.post("leg.booked", 500 if paid.to == "equal" else side, delivery, key=key)
 
     log = MemoryLog()
     log.read(Twice(server.hooks.config))
-    log.publish(Paid("keyed"))
+    for to in ("keyed", "plain", "equal"):
+        log.publish(Paid(to))
     with expect_error(StopReading):
-        log.publish(Paid("plain"))
+        log.publish(Paid("one key"))
     ids = [headers["webhook-id"] for _, _, headers in server.requests]
-    assert len(set(ids)) == len(ids) == 3
+    assert len(set(ids)) == len(ids) == 7
 
 
 @pytest.mark.parametrize(

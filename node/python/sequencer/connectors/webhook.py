@@ -9,6 +9,7 @@ import binascii
 import hashlib
 import hmac
 import http.client
+import itertools
 import re
 import time
 import zlib
@@ -90,8 +91,8 @@ class Webhook(Reader):
             **_checked(config.headers if inherits_field(config, WebhookConfig, "headers") else {}),
         }
         self._connection: http.client.HTTPConnection | None = None
-        self._posted: tuple[Delivery | None, dict[str, bytes]] = None, {}
-        """The current call of a handler, and the bodies that it has posted, by id."""
+        self._posted: tuple[Delivery | None, dict[str, bytes | None]] = None, {}
+        """The current call of a handler, and its bodies by id. None stands for a delivered one without a key."""
 
     def post(
         self,
@@ -105,7 +106,7 @@ class Webhook(Reader):
         """Send `{"type": kind, "timestamp": ..., "data": data}` as JSON, and wait for a status of 2xx.
 
         Args:
-            kind: Type of the event, such as `payment.settled`. A handler may post several kinds, but each only once.
+            kind: Type of the event, such as `payment.settled`. Several events of one kind get ids by their order.
             data: Any value that msgspec can encode, such as the message itself.
             key: Names the event in place of `Delivery.key`, such as the id of a payment. The receiver drops all later
                 events of this kind and key, also if a restore has given their messages another `Delivery.key`.
@@ -114,8 +115,8 @@ class Webhook(Reader):
         Raises:
             ValueError: The key is empty.
             ConfigError: A header is invalid.
-            StopReading: The endpoint is gone (410). Or the handler has posted other data with this kind and key, so the
-                receiver would drop this one.
+            StopReading: The endpoint is gone (410). Or the handler has posted other data with this kind and `key`, so
+                the receiver would drop this one.
             EffectRefused: The endpoint refuses this message (400, 413, 422). If it keeps doing so, the reader stops.
             Retry, OSError: Any other failure. The host repeats the message until it succeeds, and obeys `Retry-After`.
         """
@@ -129,10 +130,17 @@ class Webhook(Reader):
         identifier, now = f"msg_{event}_{zlib.crc32(kind.encode()):08x}", str(int(time.time()))
         if self._posted[0] is not delivery:
             self._posted = delivery, {}
-        if self._posted[1].setdefault(identifier, body) != body:
+        posted = self._posted[1]
+        if key is None:
+            # A handler that repeats a failed post keeps its id.
+            later = (f"{identifier}_{number}" for number in itertools.count(2))
+            identifier = next(
+                one for one in itertools.chain([identifier], later) if posted.get(one, body) == body
+            )
+        if posted.setdefault(identifier, body) != body:
             raise StopReading(
-                f"The handler posts two events of the kind {kind} with one id, so the receiver would drop the second. "
-                "Give each its own kind or `key`."
+                f"The handler posts two events of the kind {kind} with one key, so the receiver would drop the second. "
+                "Give the second another `key`. The first has been sent, so it must keep its kind and key."
             )
         signed = f"{identifier}.{now}.".encode() + body
         signatures = (base64.b64encode(hmac.digest(one, signed, "sha256")).decode() for one in self._keys)
@@ -146,6 +154,8 @@ class Webhook(Reader):
         answer = self._send(body, sent)
         if not HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES:
             raise self._failure_of(answer, delivery)
+        if key is None:
+            posted[identifier] = None
 
     async def close(self) -> None:
         """Drop the connection. A handler that still waits in its thread keeps its own."""

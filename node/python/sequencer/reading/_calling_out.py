@@ -183,8 +183,10 @@ class _Flight:
             if self._left_s(call, delivery) <= 0:
                 break
             try:
+                # A webhook tells the attempts apart by this object.
+                attempt = msgspec.structs.replace(delivery)
                 async with asyncio.timeout(self._reader.timeout_s):
-                    return call.checked(await self._caller.handle(handler, request, delivery))
+                    return call.checked(await self._caller.handle(handler, request, attempt))
             except StopReading:
                 raise
             except Exception as error:  # noqa: BLE001  # the handler is the user's
