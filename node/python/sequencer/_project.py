@@ -6,7 +6,8 @@ of the project's code. A misspelt table or field would drop a service or a setti
 
 import re
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
@@ -273,15 +274,18 @@ def service_with(entrypoints: Collection[str]) -> ServiceEntry | None:
         return None
 
 
-def names_that_start_with(service: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def names_that_start_with(service: str, code: Iterable[Path] = ()) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the services and the readers that start with a service: its field `startsWith`, or else the whole list.
 
-    A service outside the list of the current directory starts alone. As for `service_with`, the list may be invalid.
+    The list is that of the current directory, or else of the project around the files of its `code`. A service outside
+    these lists starts alone. As for `service_with`, a list may be invalid.
     """
-    try:
-        project = read_project()
-        entry = project.service(service)
-    except ConfigError:
+    for directory in filter(None, (Path(), *(project_root(one.absolute().parent) for one in code))):
+        with suppress(ConfigError):
+            project = read_project(directory)
+            entry = project.service(service)
+            break
+    else:
         return (), ()
     listed = {"services": project.services, "readers": project.readers}
     whole = {kind: tuple(one.name for one in entries) for kind, entries in listed.items()}

@@ -97,6 +97,9 @@ def test_the_names_are_those_of_the_list_unless_a_table_has_its_own(tmp_path, mo
     assert names_that_start_with("till") == (("till", "books", "audit"), ("hooks",))
     assert names_that_start_with("books") == (("audit",), ())
     assert names_that_start_with("stranger") == ((), ())
+    monkeypatch.chdir(tmp_path.parent)
+    assert names_that_start_with("books", [tmp_path / "src" / "books.py"]) == (("audit",), ())
+    monkeypatch.chdir(tmp_path)
     (tmp_path / "pyproject.toml").write_text(LIST.replace('{services = ["audit"]}', "{}"))
     assert names_that_start_with("books") == ((), ())
     with pytest.raises(ConfigError) as raised:

@@ -2,8 +2,10 @@
 
 import logging
 import signal
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Self
 
 from msgspec.structs import replace
@@ -105,7 +107,7 @@ def run_until_signal(
 ) -> None:
     """Run one replica in the main thread until SIGTERM or SIGINT. `run_service` describes other arguments and errors.
 
-    A new service that ./pyproject.toml lists starts together with the other services and readers of that project.
+    A new service that pyproject.toml lists starts together with the other services and readers of that project.
 
     Args:
         metrics: Address for metrics, probes and the canary's report, as host:port; None for none.
@@ -119,7 +121,8 @@ def run_until_signal(
             serve_metrics(host, metrics)
 
     if not (settings.with_services or settings.with_readers):
-        services, readers = names_that_start_with(settings.name)
+        files = (getattr(sys.modules.get(one.__module__), "__file__", None) for one in code.machines)
+        services, readers = names_that_start_with(settings.name, map(Path, filter(None, files)))
         settings = replace(settings, with_services=services, with_readers=readers)
     if reads := import_reads(code.machines):
         facts = {f"{kind}s": [one.name for one in reads if one.kind == kind] for kind in ("file", "variable")}
