@@ -96,6 +96,8 @@ LINE = thing(CENTS, EUR)
     [
         (thing(CENTS, CCY)(1, "JPY"), [LINE], "ccy"),
         (thing(CENTS, CCY)(1), [LINE], None),
+        (thing(CENTS, ("ccy", str, "JPY"))(1), [LINE], "ccy"),
+        (thing(CENTS, ("note", str, ""))(1), [LINE], None),
         (thing(CENTS, ("ccy", str))(1, "EUR"), [LINE], "ccy"),
         (thing(CENTS, CCY, array_like=True)(1, "JPY"), [thing(CENTS, EUR, array_like=True)], "ccy"),
         (thing(CENTS, EUR, array_like=True)(1, "JPY"), [thing(CENTS, array_like=True)], "currency"),

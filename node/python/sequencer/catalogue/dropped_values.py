@@ -86,7 +86,7 @@ def _dropped_field(value: Struct, read: Sequence[Struct]) -> str | None:
         ]
         if known and (path := _dropped(own, known)) is not None:
             return f".{field.name}{path}"
-        if not known and not _is_default(field, own):
+        if not known and (not _is_default(field, own) or _may_be_renamed(own, value, read)):
             return f".{field.name}"
     return None
 
@@ -100,6 +100,18 @@ def _fields(struct: type[Struct]) -> dict[int | str, FieldInfo]:
 
 def _items(container: list[Any] | tuple[Any, ...] | dict[Any, Any]) -> Sequence[Any]:
     return [*container.values()] if isinstance(container, dict) else container
+
+
+def _may_be_renamed(default: object, record: Struct, read: Sequence[Struct]) -> bool:
+    """Return whether a reader fills a field that the sender lacks with another value of the type of this default."""
+    sent = {field.encode_name for field in _fields(type(record)).values()}
+    filled = (
+        getattr(one, field.name)
+        for one in read
+        for field in _fields(type(one)).values()
+        if field.encode_name not in sent
+    )
+    return bool(default) and any(type(one) is type(default) and one != default for one in filled)
 
 
 def _is_default(field: FieldInfo, value: object) -> bool:
