@@ -71,6 +71,7 @@ def test_integers_may_be_text_and_decimals_stay_exact():
             for one in (2**63, '"1e3"', '" 1"', '"\\u0661"', 1.0, "true", 13, "9" * 5000)
         ),
         *(f'{{"extra": {one}}}' for one in ("[[[[1]]]]", "1e999", '{"\\u0000": 1}', 2**64)),
+        '{"due": "2027-01-05T10:00:00"}',
         '{"ratio": 1e999}',
         '{"ratio": NaN}',
         '{"name": "a\\u0000"}',

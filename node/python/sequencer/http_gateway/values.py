@@ -1,13 +1,15 @@
 """Makes a message from the JSON, the path and the query string of a request, and JSON from an answer.
 
 Invariant: a message gets only values that its class declares, and that are safe to compute with: integers of 64 bits,
-finite floats, decimals that a service accepts, and text without the character 0, which PostgreSQL refuses.
+finite floats, decimals that a service accepts, times with a zone, and text without the character 0, which PostgreSQL
+refuses.
 """
 
 import dataclasses
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
 from decimal import Decimal
 from typing import Any, Final
 
@@ -79,8 +81,12 @@ class Inputs:
             raise UnfitError(f"each parameter of its path must be another field that callers write: {known}")
         self._anchored: dict[str, list[str]] = {}
         """By field: the patterns that end in `$`, which Python alone lets match in front of a last line break."""
+        self._local: set[str] = set()
+        """The fields whose type asks for a time without a zone."""
         for one in given:
             inner = list(_types_in(kinds[one.name], set()))
+            if any(isinstance(it, inspect.DateTimeType) and it.tz is False for it in inner):
+                self._local.add(one.name)
             patterns = (it.pattern or "" for it in inner if isinstance(it, inspect.StrType))
             self._anchored[one.name] = [it for it in patterns if it.endswith("$") and not it.endswith("\\$")]
             if any(getattr(it, "cls", None) is Request for it in inner):
@@ -116,7 +122,7 @@ class Inputs:
             check_nothing_ignored(given, found)
             values = msgspec.structs.asdict(found)
             for name, value in values.items():
-                _check_value(value, name, self._anchored[name])
+                _check_value(value, name, self._anchored[name], may_be_local=name in self._local)
             if self.request:
                 values[self.request] = request
             if self._owner:
@@ -250,7 +256,7 @@ def _is_deeper(value: object, levels: int) -> bool:
     )
 
 
-def _check_value(value: Any, name: str, anchored: Sequence[str]) -> None:  # noqa: ANN401  # a value of any field
+def _check_value(value: object, name: str, anchored: Sequence[str], *, may_be_local: bool) -> None:
     inner: Any = ()
     if isinstance(value, str):
         if "\0" in value:
@@ -268,6 +274,9 @@ def _check_value(value: Any, name: str, anchored: Sequence[str]) -> None:  # noq
     elif isinstance(value, Decimal):
         if why := describe_unfit_amount(value, f"`{name}`"):
             raise ValueError(why)
+    elif isinstance(value, datetime):
+        if value.tzinfo is None and not may_be_local:
+            raise ValueError(f"`{name}` needs a time zone, as in 2027-01-05T10:00:00Z")
     elif isinstance(value, Struct):
         inner = msgspec.structs.astuple(value)
     elif isinstance(value, dict):
@@ -277,4 +286,4 @@ def _check_value(value: Any, name: str, anchored: Sequence[str]) -> None:  # noq
     elif dataclasses.is_dataclass(value):
         inner = [getattr(value, field.name) for field in dataclasses.fields(value)]
     for one in inner:
-        _check_value(one, name, anchored)
+        _check_value(one, name, anchored, may_be_local=may_be_local)
