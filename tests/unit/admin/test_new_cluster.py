@@ -5,6 +5,8 @@ from sequencer import _native
 from sequencer.errors import ConfigError
 from sequencer.monitoring.doctor import Check, Verdict, diagnose
 from sequencer.node.config_file import FIRST_VERSION_VARIABLE, config_to_json, read_first_version
+from sequencer.state_machine import Context, StateMachine, handles
+from support.machines.bank import Deposit
 from support.machines.strict_till import UNDECODABLE, Till, admin_of, wait_for_answers
 from support.machines.switching_bank import SwitchingBank
 from support.stepped.cluster import SteppedCluster
@@ -26,6 +28,27 @@ def test_a_new_cluster_drops_no_message_and_an_older_one_fails_doctor(tmp_path, 
         assert wait_for_answers(bank, len(answers)) == answers
         admin, _ = admin_of(bank)
         found = diagnose(admin.connection, checks=[Check.SERVICES], environment=admin.environment)
+        assert {one.code: one.verdict for one in found.findings}.items() >= verdicts.items()
+    finally:
+        bank.kill()
+
+
+class Failing(StateMachine, name="Till", atomic=True):
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        raise KeyError(deposit.cents)
+
+
+def test_doctor_names_refused_messages_and_a_service_that_has_never_run(tmp_path):
+    bank = SwitchingBank(tmp_path)
+    try:
+        bank.start_version(Failing, 1)
+        admin, _ = admin_of(bank)
+        admin.expect(["audit"])
+        bank.deposit(1)
+        bank.cluster.run(3)
+        found = diagnose(admin.connection, checks=[Check.SERVICES], environment=admin.environment)
+        verdicts = {"handler_fails": Verdict.NOTE, "never_started": Verdict.WARNING}
         assert {one.code: one.verdict for one in found.findings}.items() >= verdicts.items()
     finally:
         bank.kill()

@@ -15,7 +15,7 @@ from sequencer.service._native_kernel import can_transfer
 from sequencer.service._readiness import ReadyState
 from sequencer.service.machine_loader import handled_messages, native_of
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.onlooker import table_bytes
+from sequencer.state_machine.onlooker import failed_messages, newest_failure, table_bytes
 from sequencer.verdict import HandledSchema, ReplicaReport
 
 if TYPE_CHECKING:
@@ -126,6 +126,8 @@ class ReplicaReports:
             violated=host.invariants.violated,
             has_unchecked_invariants=host.invariants.is_failing,
             outvotes=host.outvotes,
+            failures=sum(failed_messages(host.kernel).values()),
+            failed_at=newest_failure(host.kernel),
         )
 
     @property

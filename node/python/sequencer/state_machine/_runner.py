@@ -56,6 +56,7 @@ class Runner:
         may_refuse: Whether an atomic service refuses a message that fails, as its class and its epoch say.
         changing: Last method marked with `@answers` that changed the state.
         failures: Number of messages that were refused because of an error, by method.
+        failed_at: Position of the newest one; 0 for none.
     """
 
     def __init__(self, machines: RunningMachines, *, has_guard: bool) -> None:
@@ -70,6 +71,7 @@ class Runner:
         self.may_refuse = True
         self.changing: str = ""
         self.failures = Counter[str]()
+        self.failed_at = 0
         self._logged: set[tuple[str, type]] = set()
 
     def routes(self) -> tuple[list[NativeRoute], list[NativeRoute], list[TimerRoute]]:
@@ -128,6 +130,7 @@ class Runner:
             return None
         name = "an upcaster" if method is None else _name_of(method)
         self.failures[name] += 1
+        self.failed_at = at
         self._log_failure("a message has failed, and is refused; the service continues", name, error, at)
         return encode(FailureNotice(FAILED, *schema, name, type(error).__qualname__))
 

@@ -35,6 +35,11 @@ def handler_names(kernel: Kernel) -> dict[tuple[bool, int], str]:
     return {key: name if every.count(name) == 1 else f"{name}({inputs[key]})" for key, name in names.items()}
 
 
+def newest_failure(kernel: object) -> int:
+    """Return the position of the newest of the `failed_messages`; 0 for none."""
+    return kernel._runner.failed_at if isinstance(kernel, Kernel) else 0
+
+
 def failed_messages(kernel: object) -> dict[str, int]:
     """Return the number of messages that a kernel has undone and refused because of an exception, by method."""
     return dict(kernel._runner.failures) if isinstance(kernel, Kernel) else {}

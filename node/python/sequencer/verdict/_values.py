@@ -112,6 +112,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         has_unchecked_invariants: Whether its last check of the invariants has given no result.
         outvotes: Replicas that have reported a divergence in `epoch`, at a place where this one agrees with the log;
             None up to release 0.4.0. The leader passes it on to the other replicas.
+        failures: Messages that it has undone and refused since its start, because their handler has raised.
+        failed_at: Position of the newest one; 0 for none.
     """
 
     version: int
@@ -153,6 +155,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     violated: tuple[str, ...] = ()
     has_unchecked_invariants: bool = False
     outvotes: tuple[int, ...] | None = None
+    failures: int = 0
+    failed_at: int = 0
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

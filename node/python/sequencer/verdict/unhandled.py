@@ -76,6 +76,7 @@ def find_warnings(service: ServiceStatus) -> list[Problem]:
     found = [
         _describe(service, (one.dropped for one in (*active, *earlier)), code="inputs_dropped"),
         _describe(service, (one.unhandled for one in active), code="inputs_unhandled"),
+        _describe_failures(service, active),
         _describe_violated(service, active),
         _describe_unchecked(service, active),
         _describe_rules(service),
@@ -141,6 +142,22 @@ def _describe(
     # A person skips an input minutes or hours after it.
     within = ("--within", "86400") if found.reason == "skipped" else ()
     return Problem(code, text, facts, (Step("To see it", "trace", (str(found.position), *within)),))
+
+
+def _describe_failures(service: ServiceStatus, active: Iterable[ReplicaReport]) -> Problem | None:
+    found = max(active, key=lambda one: (one.failed_at, one.failures), default=None)
+    if found is None or not found.failures:
+        return None
+    text = (
+        f"Service {service.name} has refused messages because their handler has raised: at least {found.failures:,}. "
+        f"The newest is at position {found.failed_at}."
+    )
+    steps = (
+        Step("To see it", "trace", (str(found.failed_at),)),
+        Step("If the code is wrong, promote a corrected version, and let the senders repeat these messages."),
+    )
+    facts = {"service": service.name, "count": found.failures, "position": found.failed_at}
+    return Problem("handler_fails", text, facts, steps)
 
 
 def check_consent(service: ServiceView, accepted: Collection[str]) -> Problem | None:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
+from sequencer._problems import Step
 from sequencer.admin._service_health import CODES
 from sequencer.admin._service_views import judge_with_view
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed
@@ -18,6 +19,7 @@ _VERDICTS: Final = {
     "invariants_unchecked": Verdict.UNKNOWN,
     # A sender that has a notice knows what to do, and a service that is not strict may never drop a message.
     "inputs_unhandled": Verdict.NOTE,
+    "handler_fails": Verdict.NOTE,
     "not_strict": Verdict.NOTE,
     "old_rules": Verdict.NOTE,
 }
@@ -30,6 +32,10 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
         return
     known = [one for one in seen.leader.services if one.is_in_use]
     services = [judge_with_view(one, seen.views.get(one.id), seen.options) for one in known]
+    for absent in seen.leader.expected:
+        text = f"Service {absent.name} is announced and has never run. Its inputs from {absent.position} on wait."
+        step = Step("Start it, or release its log with {command}.", "service delete", (absent.name,))
+        yield advised(Verdict.WARNING, "never_started", text, (step,), options=seen.options)
     if not services:
         yield Finding(Verdict.OK, "no_services", "No service is registered.")
     if working := [one.name for one in services if one.state == "up" and not one.remedies]:
