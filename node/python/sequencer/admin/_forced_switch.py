@@ -78,12 +78,12 @@ class ForcedSwitch:
             harm = None if view is None else find_promotion_obstacle(view, to.runner)
             if harm is None and self._may_be_lower(to.runner):
                 harm = find_promotion_harm(self._read_history(), to.runner)
-            if harm is None and view is not None:
-                harm = _find_rewritten_past(view, to)
             if harm is not None:
                 raise _refusal(
                     f"Version {version} is not promoted.", harm, "--discard-state promotes it regardless."
                 )
+            if view is not None and (harm := _find_rewritten_past(view, to)) is not None:
+                raise _refusal(f"Version {version} is not promoted.", harm)
         elif view is not None and _has_standbys(view, to.runner):
             case = "To hand its standbys the present state"
             instead = step(view, case, f"force-promote NAME --version {version}")
