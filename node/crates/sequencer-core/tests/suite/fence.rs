@@ -103,11 +103,12 @@ fn only_a_recent_report_about_the_newest_fence_counts() {
 #[test]
 fn a_program_puts_up_one_fence_at_a_time() {
     let mut desk = stored(ClusterVersion::FENCE);
-    assert!(publish(&mut desk).is_ok());
-    assert!(send(&mut desk, Record::Fenced).is_ok());
-    let fence = desk.node.core.ledger().fence();
-    assert!(fence.is_some() && send(&mut desk, Record::Fenced).is_ok() && publish(&mut desk).is_err());
-    assert_eq!(desk.node.core.ledger().fence(), fence);
+    assert_eq!(fence(&desk), None);
+    send(&mut desk, Record::Fenced).expect("the cluster has a store");
+    let first = fence(&desk).expect("the cluster is fenced");
+    assert_eq!(send(&mut desk, Record::Fenced), Ok(Outcome::AlreadyAdmitted { last: 0 }));
+    assert_eq!(fence(&desk), Some(first));
+    assert!(publish(&mut desk).is_err());
 }
 
 #[test]

@@ -112,7 +112,7 @@ fn reports_are_kept_until_the_next_epoch() {
     let snapshot = kernel.snapshot().expect("it has not stopped");
     let mut kernel = Kernel::<Adder>::restore(&snapshot, settings(1, &BTreeSet::new())).expect("it is whole");
     let reported: Vec<_> = kernel.reported().map(|one| (one.replica, one.cause, one.expected)).collect();
-    assert_eq!(reported, [(2, 8, 5)]);
+    assert_eq!(reported, [(2, 8, 7)], "the first place, with the hash of the newest report");
 
     log.about(FrameKind::Promote, 2, 0, &[1, 0]);
     log.about(FrameKind::DivergenceReport, 1, 24, &[3, 9, 9]);
