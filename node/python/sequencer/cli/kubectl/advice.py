@@ -78,6 +78,9 @@ FINDINGS: dict[str, tuple[Step, ...]] = {
         ("learner", "learner_away", "no_member"),
         (_status("The operator adds, promotes and removes members: see {command}."),),
     ),
+    "never_started": (
+        _status("Apply its StateMachineService. If that exists, {command} says why it waits."),
+    ),
     "member_down": _MEMBERS,
     "no_majority": (
         *_MEMBERS,
