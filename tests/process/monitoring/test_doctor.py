@@ -133,7 +133,7 @@ def test_faults_of_services_and_stores(tmp_path):
             asker.ask(2000)
             asker.until_answered()
         # The stopped archive and the service both hold the log; the advice names one after the other.
-        options = f" --node {connection.admin_endpoints[0]}"
+        options = f" --node {','.join(connection.admin_endpoints)}"
         for advised in ("backup release-hold", "service delete"):
             (held,) = findings(connection, "trim_held", checks=[Check.DISKS], command_options=options)
             assert run(shlex.split(re.findall(f"`sequencer ({advised}.*?)`", held.advice)[0])) == ExitCode.OK
