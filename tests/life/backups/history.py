@@ -274,7 +274,7 @@ class History(Operations):
             self._activate(cluster, order)
 
     def _activate(self, cluster, order):
-        skipped = [word for word in order.flags if word != OVERRIDE]
+        skipped = [word for word in order.flags if word not in (OVERRIDE, "--wait", 0)]
         words = ["backup", "activate", *cluster.store_flags, *skipped, *cluster.flags]
         result = self.command(*words)
         for advice in (r"--skip-store s3://store-\d+", r"--instead-of [-\w]+"):
