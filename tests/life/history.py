@@ -373,10 +373,13 @@ class History(Player):
             # Some ways out have a condition, such as a canary that corrects the code. The first one has none.
             for words in dice.choice(ways[: 1 if attempt > 2 else None]) if ways else ():
                 self._follow(words)
-            self._corrected = None
+            # In the later rounds, the next advice may ask for another replica of the same corrected code.
+            if attempt < 3 or attempt % 2 == 0:
+                self._corrected = None
             self._check()
         else:
             raise Violation("advice works", "the service does not answer after ten rounds of advice")
+        self._corrected = None
         # The answer to this query shows the whole state.
         self.customer.ask()
         self._answers()

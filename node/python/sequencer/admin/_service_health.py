@@ -396,12 +396,13 @@ def _other_versions(service: ServiceStatus, consent: str = "") -> list[Step]:
     higher = max((one for one in ready.keys() - withdrawn if one > runner_of(service)), default=0)
 
     def way(version: int, switch: Step, *, start: str, then: str) -> list[Step]:
-        # A version answers only with as many replicas as must agree.
+        # A version answers only with as many replicas as must agree, and a switch waits for all that it declares.
+        declared = [one.report.replicas for one in replicas if one.report and one.version == version]
         starts = [
             step(
                 service, "and another replica" if index else start, start_words(service, version, after=index)
             )
-            for index in range(max(service.agree, 1) - ready[version])
+            for index in range(max(service.agree, 1, *declared) - ready[version])
         ]
         return [*starts, msgspec.structs.replace(switch, purpose=then) if starts else switch]
 
