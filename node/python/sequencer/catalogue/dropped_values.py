@@ -104,6 +104,8 @@ def _items(container: list[Any] | tuple[Any, ...] | dict[Any, Any]) -> Sequence[
 
 def _may_be_renamed(default: object, record: Struct, read: Sequence[Struct]) -> bool:
     """Return whether a reader fills a field that the sender lacks with another value of the type of this default."""
+    if not default:
+        return False
     sent = {field.encode_name for field in _fields(type(record)).values()}
     filled = (
         getattr(one, field.name)
@@ -111,7 +113,7 @@ def _may_be_renamed(default: object, record: Struct, read: Sequence[Struct]) -> 
         for field in _fields(type(one)).values()
         if field.encode_name not in sent
     )
-    return bool(default) and any(type(one) is type(default) and one != default for one in filled)
+    return any(type(one) is type(default) and one != default for one in filled)
 
 
 def _is_default(field: FieldInfo, value: object) -> bool:
