@@ -172,7 +172,7 @@ class Admin:
         return Service(self, service, service_id)
 
     def readers(self, *, command_options: str = "") -> list[ReaderHealth]:
-        """Return whether each reader works. For one that does not, the result says why, and what to do.
+        """Return whether each reader works. A failing reader gets a reason and the next steps.
 
         Args:
             command_options: Text to append to advised commands, such as ` --profile prod`.

@@ -84,8 +84,8 @@ class BackupAdmin:
 
         Args:
             skipped: URLs of the stores that a person has given up. One that names a finished replacement still counts.
-            instead_of: UUID of the cluster whose place a copy takes: its original, or the successor of that. This is a
-                person's word that it is down. It is replaced for good, which takes 10 s.
+            instead_of: UUID of the cluster whose place a copy takes: its original, or the successor of that. The caller
+                confirms that this cluster is down. The copy replaces it for good, which takes 10 s.
 
         Raises:
             ConfigError: A store is missing, or does not know the cluster; or the cluster is a drill, or shares its

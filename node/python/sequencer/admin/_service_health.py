@@ -57,14 +57,14 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
             answers. `halted` if the replicas cannot process a message, `diverged` if they differ from the log, and
             `down` if they are missing or hang. `unknown` if the leader's release does not report replicas.
         replicas: Numbers of the replicas that answer.
-        down_s: Seconds since the service stopped answering; None if it is up, or if the time is unknown. An election
+        down_s: Seconds since the service stopped answering; None for a running service, or an unknown time. An election
             restarts the count.
         why: The problem, as a sentence; empty if there is none.
         remedies: Commands that repair the service. Each key says when its command helps.
         problem: The same for programs: a code such as `service_diverged`, facts, and steps. None without remedies.
         standbys: Numbers of the connected replicas that are not active, by their version.
         pending: The switch that is in the log and has not taken effect, as a sentence; empty for none.
-        last_void: Why the newest switch did not happen, as a sentence; empty if it did, or if there is none.
+        last_void: Why the newest switch did not happen, as a sentence; empty after a successful switch, or none.
         runs_ahead: Number of the replica that gets frames before they are committed; None if none does.
         is_strict: Whether its current epoch is strict, so that it drops no input without a notice.
         warnings: Problems that do not stop it, each with `code`, `text`, `facts` and `steps`.

@@ -8,7 +8,7 @@ with log again, but gives it this *mark* only while the cluster is open. A store
 
 Invariant: there is a report only if each store with a hold names no replacement, or a person has given that store up.
 One exception needs no person: a store that the cluster's own restore has skipped, until it has log of this cluster.
-While no store has a hold, the stores of the restore count. Each of them answers only with the origin of the cluster.
+While no store has a hold, the stores of the restore count. Each must contain the cluster's origin record.
 """
 
 from collections.abc import Callable, Collection, Sequence
