@@ -165,12 +165,11 @@ def test_one_that_was_stopped_says_nothing_when_it_wakes_up(doors: Doors) -> Non
     with contextlib.ExitStack() as stack:
         first, second = pair(doors, stack)
         first.pause()
-        doors.wait_until_it_speaks(second)
-        before = len(doors.of(first, "word"))
+        began_s = doors.wait_until_it_speaks(second)
         first.resume()
         wait_for(lambda: doors.of(first, "demoted") or None, "it finds out")
         doors.wait_until_it_speaks(second, more=50)
-        assert len(doors.of(first, "word")) == before
+        assert [one for one in doors.of(first, "word") if one["at"] >= began_s] == []
         # The first gateway is warm again, and takes over next.
         second.kill()
         doors.wait_until_it_speaks(first)

@@ -77,9 +77,10 @@ class Talker(Gateway):
         """Record a word from the log while the gateway is active."""
         if isinstance(message.value, Word):
             self._count += 1
+            # The process can be stopped between the check and the write, so the record has the time before the check.
+            asked_s = time.monotonic()
             if self.link.may_speak:
-                # The time in the record must be the time of the `may_speak` check, so nothing may come between them.
-                self._say("word", count=self._count, epoch=self.link.role_epoch)
+                self._say("word", at=asked_s, count=self._count, epoch=self.link.role_epoch)
 
     def on_promote(self, role_epoch: int) -> None:
         """Record the promotion."""

@@ -118,10 +118,10 @@ class BackupAdmin:
             fence_report(facts, stores, connection.cluster, skipped)
         stored.prepare()
         opening, gateways_on = activating_bodies()
-        end = self._end_if_closed()
-        if end is None and stored.is_replaced:
+        if stored.is_replaced:
+            # An archiver also closes a cluster that is closed already, and that must not follow the opening.
             self._admin.environment.clock.sleep(_LATE_CLOSING_S)
-            end = self._end_if_closed()
+        end = self._end_if_closed()
         if end is not None and stores:
             stored.prepare_opening(end)
             if (opened_at := log.send(FrameKind.RETENTION, opening).position) is not None:
