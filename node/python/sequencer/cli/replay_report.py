@@ -112,8 +112,10 @@ def print_report(report: "ReplayReport", service: str) -> None:
     own = [str(share.epoch) for share in report.epochs if share.is_own]
     in_epochs = f" in epoch{'s' if len(own) > 1 else ''} {', '.join(own)}" if own else ""
     since = f", from {report.compared_from} on" if report.compared_from > report.begin else ""
+    covered = report.messages - report.undigested
     print_text(
-        f"Compared {report.outputs} outputs{in_epochs} and {report.digests} digests of the state{since}."
+        f"Compared {report.outputs} outputs{in_epochs} and {report.digests} digests of the state{since}.",
+        f"Digests cover the effect of {covered} of the {report.messages} messages on the state.",
     )
     first = report.epochs[0].epoch if report.epochs else 1
     if first > 1:

@@ -144,6 +144,7 @@ class Audit:
             messages=sum(one.messages for one in outcomes),
             epochs=epochs,
             digests=sum(share.digests for share in epochs),
+            undigested=next((one.undigested for one in reversed(outcomes) if one.end == end), 0),
             waiting=sum(one.waiting for one in outcomes),
             bad_inputs=sum(one.bad_inputs for one in outcomes),
             difference=next(iter(differences), None),

@@ -102,6 +102,7 @@ class ReplayReport(msgspec.Struct, frozen=True, kw_only=True):
         is_from_export: Whether the replay began at a state that the service has exported.
         violation: First state that violates an invariant; None if none does.
         is_end_compared: False if the replay ends within the log, and the search for its last outputs has given up.
+        undigested: Number of messages behind the last compared digest, whose effect on the state is not compared.
     """
 
     service: int
@@ -125,6 +126,7 @@ class ReplayReport(msgspec.Struct, frozen=True, kw_only=True):
     is_from_export: bool = False
     violation: Violation | None = None
     is_end_compared: bool = True
+    undigested: int = 0
 
     @property
     def outputs(self) -> int:

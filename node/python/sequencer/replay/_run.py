@@ -100,6 +100,8 @@ class Run:
         self._violation: Violation | None = None
         self._stopped_at: int | None = None
         self._wrong_digests = 0
+        self._digested = 0
+        """Number of messages that the kernel had applied at the last compared digest."""
         self._first_k = dict([self.kernel.admitted])
         self._is_held = self._is_drained = False
         self._pending = PendingOutputs(epoch.number for epoch in self._observed)
@@ -167,6 +169,7 @@ class Run:
             outputs={epoch: max(k - self._first_k.get(epoch, 0), 0) for epoch, k in self._last_k.items()},
             taken_over={one.epoch.number: one.compared for one in self._taken},
             digests=self._digests,
+            undigested=kernel.messages - self._digested,
             difference=self._difference,
             following=following,
             violation=self._violation,
@@ -325,6 +328,7 @@ class Run:
     ) -> None:
         kernel = self.kernel
         self._digests[kernel.epoch] += 1
+        self._digested = kernel.messages
         if is_equal and own == logged:
             return
         self._wrong_digests += 1

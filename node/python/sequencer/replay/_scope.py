@@ -37,6 +37,7 @@ class Outcome(NamedTuple):
         outputs: Number of outputs that were read, by epoch, including its end.
         taken_over: Number of compared outputs that it has sent in epochs of other chains, by epoch.
         digests: Number of compared digests, by epoch.
+        undigested: Number of messages behind the last of them.
     """
 
     chain: Chain
@@ -50,6 +51,7 @@ class Outcome(NamedTuple):
     outputs: Mapping[int, int]
     taken_over: Mapping[int, int]
     digests: Mapping[int, int]
+    undigested: int
     difference: Difference | None
     following: int
     violation: Violation | None
