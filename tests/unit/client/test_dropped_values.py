@@ -243,6 +243,19 @@ def test_no_consent_renames_a_field_under_a_running_client_but_an_upcaster_does(
     assert wait_for_answers(scene.bank, 3) == [1, 1, 1]
 
 
+def test_no_switch_drops_a_field_under_a_running_client_unless_a_person_accepts_that(scene):
+    scene.start()
+    promote(scene, Deposit, 2)
+    session = scene.run(lambda: scene.client.open_session("desk"))
+    scene.run(lambda: session.publish(Deposit(90, "JPY")))
+    till = admin_of(scene.bank)[1]
+    with pytest.raises(FailedError) as raised:
+        till.canary(2).rollback(timeout_s=30)
+    assert [one for one in raised.value.unmet if "`Deposit.currency`" in one]
+    assert till.status().version == 2
+    assert till.canary(2).rollback(may_lose=True, timeout_s=30).lost == ("future values of Deposit.currency",)
+
+
 @pytest.mark.parametrize("is_read_by_another", [False, True])
 def test_a_field_is_lost_if_a_gateway_sends_it_and_no_service_would_read_it(is_read_by_another):
     def part(kind, name, uses, struct):
@@ -274,7 +287,7 @@ def test_a_rollback_waits_for_the_gateway_that_sends_a_newer_field(scene):
         till.canary(2).rollback(may_lose=True, timeout_s=30)
     assert [one for one in raised.value.unmet if "`Thing.currency`" in one]
     declare(CENTS)
-    assert till.canary(2).rollback(timeout_s=30).version == 1
+    assert till.canary(2).rollback(may_lose=True, timeout_s=30).version == 1
 
 
 def test_a_changed_default_is_a_loss_that_names_its_field(scene):

@@ -39,6 +39,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
         is_switching: Whether it has had one, and so is about to declare its next version.
         is_silent: Whether the reader would decode the message, and get a wrong value.
         is_default: Whether that value is only the default of a field that the sender omits.
+        is_dropped: Whether the reader would decode the message, and no service would get the field.
     """
 
     schema: int
@@ -54,6 +55,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
     is_switching: bool = False
     is_silent: bool = False
     is_default: bool = False
+    is_dropped: bool = False
 
     @property
     def is_about_keys(self) -> bool:
@@ -74,6 +76,8 @@ class Conflict(Struct, frozen=True, kw_only=True):
         """Who must go first."""
         if self.is_about_keys:
             first = "Let one of them handle the other's answer instead, which comes once."
+        elif self.other == CLIENTS and self.is_dropped:
+            first = "Stop each client that sets this field, and then accept the loss."
         elif self.other == CLIENTS:
             first = f"Keep reading {self.message} as the active code does."
         elif self.is_switching:
@@ -146,41 +150,45 @@ def lost_handlers(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
 
 
 def lost_fields(candidate: Part, catalogue: Catalogue) -> list[Conflict]:
-    """Return the fields that a gateway or reader sends, and that no service would read after a switch.
+    """Return the fields that a gateway, a reader or a client may send, and that no service would read after a switch.
 
-    The sender refuses such values, but learns of the switch only after it. Required fields do not count, because the
-    sender cannot drop them first.
+    The sender refuses such values, but learns of the switch only after it. A program cannot drop a required field
+    first, so that counts only for clients, for which a person must answer anyway.
     """
+    deployed = deployed_as(candidate, catalogue)
 
     def forms(part: Part, sent: Entry) -> list[Form]:
         key = sent.schema, sent.version
         return [one.form for one in part.current(Use.HANDLES) if (one.schema, one.version) == key]
 
-    def lost(sent: Entry) -> set[str]:
-        own, active = forms(candidate, sent), forms(deployed_as(candidate, catalogue), sent)
+    def lost(sender: str, sent: Entry) -> set[str]:
+        own, active = forms(candidate, sent), forms(deployed, sent)
         if not (own and active):
             return set()
         services = (one for one in catalogue.parts if one.kind == "service" and str(one) != str(candidate))
         readers = own + [form for one in services for form in forms(one, sent)]
-        ignored = (unmatched_fields(sent.form, one)[0] for one in readers)
-        return unmatched_fields(own[0], active[0])[1].intersection(*ignored)
+        ignored = set.intersection(*(unmatched_fields(sent.form, one)[0] for one in readers))
+        return ignored if sender == CLIENTS else ignored & unmatched_fields(own[0], active[0])[1]
 
+    programs = (part for part in catalogue.parts if part.kind != "service")
+    messages = [(str(part), one) for part in programs for one in _sent(part, catalogue)]
+    messages += [
+        (CLIENTS, one) for one in deployed.current(Use.HANDLES) if _sender(one, catalogue) == CLIENTS
+    ]
     return [
         Conflict(
             schema=sent.schema,
             message=sent.form.name,
             version=sent.version,
-            sender=str(part),
+            sender=sender,
             reader=str(candidate),
-            other=str(part),
+            other=sender,
             field=sent.form.name + path,
             reason=f"`{sent.form.name}{path}` would lose its value, because no service would read it",
-            is_silent=True,
+            is_dropped=True,
         )
-        for part in catalogue.parts
-        if part.kind != "service"
-        for sent in _sent(part, catalogue)
-        for path in sorted(lost(sent))
+        for sender, sent in messages
+        for path in sorted(lost(sender, sent))
     ]
 
 
@@ -256,6 +264,12 @@ def _sent(part: Part, catalogue: Catalogue) -> list[Entry]:
     return [one for one in part.current(WRITES) if catalogue.is_writer(part, one)]
 
 
+def _sender(entry: Entry, catalogue: Catalogue) -> str | None:
+    """Return the owner of a schema, if the leader admits this version of it."""
+    owner = catalogue.owners.get(entry.schema)
+    return catalogue.owner_name(entry.schema) if owner and entry.version <= owner.version else None
+
+
 def _breaks(part: Part, deployed: Part, catalogue: Catalogue) -> Iterator[Conflict]:
     """Yield all breaks between one program and the others."""
     name, sent = str(part), _sent(part, catalogue)
@@ -273,14 +287,9 @@ def _breaks(part: Part, deployed: Part, catalogue: Catalogue) -> Iterator[Confli
     for service in unknown:
         yield from _between(sent, name, todays_reader, service, other=service, is_assumed=True)
     for entry in deployed.current(Use.HANDLES):
-        sender, owner = catalogue.owner_name(entry.schema), catalogue.owners.get(entry.schema)
-        is_admitted = owner is not None and entry.version <= owner.version
+        sender = _sender(entry, catalogue)
         # A gateway or reader sees the messages of clients, but it is the service that accepts them.
-        if (
-            sender is not None
-            and is_admitted
-            and (sender in unknown or (sender == CLIENTS and part.kind == "service"))
-        ):
+        if sender is not None and (sender in unknown or (sender == CLIENTS and part.kind == "service")):
             yield from _between([entry], sender, part, name, other=sender, is_assumed=True)
 
 

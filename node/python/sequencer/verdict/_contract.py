@@ -78,6 +78,8 @@ def _way_out(conflict: Conflict) -> Step:
 
 
 def _loss(conflict: Conflict) -> str:
+    if conflict.is_dropped:
+        return f"future values of {conflict.field}"
     if conflict.is_default:
         return f"the former default of {conflict.field}"
     return f"future messages of type {conflict.message} that it cannot read"
