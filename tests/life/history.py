@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from life.by_hand import ByHand, Unit
 from life.log_facts import NAME
-from life.player import ANSWER_S, CONSENTS, Player
+from life.player import ANSWER_S, CONSENTS, EPOCHS, Player
 from life.releases import CHANGES, GOOD, LARGE, LUCKY, POISON, STRANGER, next_release
 from life.story import Violation, require
 
@@ -191,7 +191,10 @@ class History(Player):
             self.ground.run(0.1)
             # A state of their own needs the whole log, and is wrong if the past has a message at which they halt.
             may_discard = what == "discarding" and not self.ground.is_trimmed and self.log.poisoned_at < 0
-            is_refused = self._order(lambda: site.run(*words, *["--discard-state"] * may_discard)).is_refused
+            result = self._order(lambda: site.run(*words, *["--discard-state"] * may_discard))
+            if may_discard and (epochs := EPOCHS.search(result.text)):
+                result = self._order(lambda: site.run(*words, "--discard-state", "--accept", epochs[0]))
+            is_refused = result.is_refused
         self._thaw()
         site.revive(release)
         self.ground.run(0.3)

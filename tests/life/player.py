@@ -19,7 +19,7 @@ from life.story import Violation, require
 ANSWER_S = 8.0
 """Time within which a service that works answers, also behind a restart of its node."""
 _ABSENT = "to version {0}: no replica of version {0} is connected"
-_EPOCHS = re.compile(r"epochs:[\d,-]*\d")
+EPOCHS = re.compile(r"epochs:[\d,-]*\d")
 INSIST_S = 40.0
 """Time within which a good switch must succeed."""
 CONSENTS = ("--no-way-back", "--may-lose", "--reinstate", "--readers-know", "--other-code")
@@ -237,7 +237,7 @@ class Player:
             if attempt > 5 and "wait until they have run" in result.text:
                 self.story.tell("two hours pass, so that the pending timers run")
                 self.ground.jump(7200)
-            if (epochs := _EPOCHS.search(result.text)) and epochs[0] not in flags:
+            if (epochs := EPOCHS.search(result.text)) and epochs[0] not in flags:
                 advised += ["--accept", epochs[0]]
             if "--to-version" in result.text and "--to-version" not in flags:
                 advised += ["--to-version", str(release.version)]

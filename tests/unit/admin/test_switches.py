@@ -334,7 +334,8 @@ def test_the_status_of_the_previous_version_names_a_rollback_that_works(desk):
     assert not desk.service.canary(2).status().may_try_rollback
 
 
-def test_new_rules_reach_the_epochs_of_other_versions_only_if_the_caller_names_them(desk):
+@pytest.mark.parametrize("is_checked", [True, False])
+def test_new_rules_reach_the_epochs_of_other_versions_only_if_the_caller_names_them(desk, is_checked):
     desk.start(FreeTill, 1, 1)
     desk.deposit(100)
     desk.start(FeeTill, 2, 2)
@@ -344,9 +345,13 @@ def test_new_rules_reach_the_epochs_of_other_versions_only_if_the_caller_names_t
     words = "canary promote till --max-differences 9"
     for consent in ("", "--may-lose", "--accept epochs:2"):
         assert refusal(desk, f"{words} {consent}").code == "conditions_unmet"
-    forced = refusal(desk, "force-promote till --version 3")
-    assert (forced.code, forced.facts["epochs"], desk.deposit(1)) == ("would_rewrite_past", [1], 199)
-    desk.run(f"sequencer {forced.steps[1].words} --max-differences 9")
+    for consent in ("", "--discard-state", "--discard-state --accept epochs:2"):
+        forced = refusal(desk, f"force-promote till --version 3 {consent}")
+        assert (forced.code, forced.facts["epochs"]) == ("would_rewrite_past", [1])
+    assert desk.deposit(1) == 199
+    desk.run(
+        f"{words if is_checked else 'force-promote till --version 3'} --accept {forced.facts['consent']}"
+    )
     assert desk.deposit(1) == 198
 
 

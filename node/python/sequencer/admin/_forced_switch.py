@@ -1,7 +1,7 @@
 """Switches versions without the checks of a canary, and refuses a switch that would silently lose state."""
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from sequencer._problems import Problem, Step
 from sequencer._records._bodies import (
@@ -35,7 +35,7 @@ from sequencer.node.service_view import ServiceView
 from sequencer.state_machine.versions import VERSION_MAX, LogVersion
 from sequencer.types import FrameKind
 from sequencer.verdict.past_rules import judge_past
-from sequencer.verdict.service_facts import read_replicas, runner_of, step
+from sequencer.verdict.service_facts import begun_switches, read_replicas, runner_of, step
 
 
 @dataclasses.dataclass(frozen=True)
@@ -49,7 +49,14 @@ class ForcedSwitch:
     on_progress: Callable[[Switch], None]
 
     def promote(
-        self, version: int, *, run_by: int | None, at: int, may_lose: bool, allow_unseen: bool
+        self,
+        version: int,
+        *,
+        run_by: int | None,
+        at: int,
+        may_lose: bool,
+        allow_unseen: bool,
+        accept: Sequence[str],
     ) -> Switch:
         """Check a promotion, append it, and wait for it."""
         check_numbers(version=version, run_by=run_by, at=at)
@@ -60,7 +67,7 @@ class ForcedSwitch:
                 f"only up to version {VERSION_MAX}.",
                 path="run_by",
             )
-        view = self._view_with_reports(to.runner, is_needed=not self.discard_state)
+        view = self._view_with_reports(to.runner)
         is_active = view is not None and to == (view.version, runner_of(view))
         if view is not None and is_active:
             check_repeated_promotion(view, discard_state=self.discard_state)
@@ -82,17 +89,31 @@ class ForcedSwitch:
                 raise _refusal(
                     f"Version {version} is not promoted.", harm, "--discard-state promotes it regardless."
                 )
-            if view is not None and (harm := _find_rewritten_past(view, to)) is not None:
-                raise _refusal(f"Version {version} is not promoted.", harm)
         elif view is not None and _has_standbys(view, to.runner):
             case = "To hand its standbys the present state"
             instead = step(view, case, f"force-promote NAME --version {version}")
             if (lack := OwnState(self.log.admin, view).find_lack(to.runner, instead)) is not None:
                 raise _refusal(f"Version {version} is not promoted.", lack)
+        if view is not None and (harm := self._find_rewritten_past(view, to, accept)) is not None:
+            raise _refusal(f"Version {version} is not promoted.", harm)
         request = self._send_promotion(view, to, at, allow_unseen=allow_unseen)
         switch = read_switch(self.log, request, version=version, at=at)
         advice = advice_for_repeated_promotion(self.log.name) if is_active else None
         return self._follow(switch, advice)
+
+    def _find_rewritten_past(
+        self, view: ServiceView, to: LogVersion, accept: Sequence[str]
+    ) -> Problem | None:
+        """Return why a higher version must not answer with the state that it computes by its own rules."""
+        if self.discard_state and any(one.version == to.version for one in begun_switches(view)):
+            # As in a rewind, the version returns to the state with which it has answered.
+            return None
+        is_known = self.discard_state or _have_reported(view, to.runner)
+        if not (is_known and to.version == to.runner > runner_of(view)) or _continues_state(view, to):
+            return None
+        if (why := next(judge_past(view, to.version, accept), None)) is None:
+            return None
+        return Problem(why.code, f"{why.text.capitalize()}.", dict(why.facts), tuple(why.steps))
 
     def _send_promotion(
         self, view: ServiceView | None, to: LogVersion, at: int, *, allow_unseen: bool
@@ -153,13 +174,13 @@ class ForcedSwitch:
             self.log, switch, wait_s=self.wait_s, advice=advice, on_progress=self.on_progress
         )
 
-    def _view_with_reports(self, version: int, *, is_needed: bool) -> ServiceView | None:
+    def _view_with_reports(self, version: int) -> ServiceView | None:
         """Return the view, after giving the replicas of a higher version the time for their first report."""
         view = None
 
         def is_known() -> bool:
             nonlocal view
-            view = self.routes.find_view(is_needed=is_needed)
+            view = self.routes.find_view()
             return view is None or version <= runner_of(view) or _have_reported(view, version)
 
         wait_for(is_known, clock=self.log.admin.environment.clock, timeout_s=FIRST_REPORT_S)
@@ -208,18 +229,6 @@ def _no_earlier_version(name: str) -> Problem:
         Step("If it has halted, {command} names the next step.", "service status", (name,)),
     )
     return Problem("no_earlier_version", text, {"service": name}, steps)
-
-
-def _find_rewritten_past(view: ServiceView, to: LogVersion) -> Problem | None:
-    """Return why a higher version must not answer with the state that it has computed by its own rules."""
-    is_own = (
-        to.runner > runner_of(view) and _have_reported(view, to.runner) and not _continues_state(view, to)
-    )
-    if not is_own or to.version != to.runner or (why := next(judge_past(view, to.version, ()), None)) is None:
-        return None
-    case = "If its rules are right for those epochs too, start it with --recompute, and run {command}."
-    instead = step(view, case, f"canary promote NAME --version {to.version} --accept {why.facts['consent']}")
-    return Problem(why.code, f"{why.text.capitalize()}.", dict(why.facts), (why.steps[0], instead))
 
 
 def _continues_state(view: ServiceView, to: LogVersion) -> bool:

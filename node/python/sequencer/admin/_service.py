@@ -219,6 +219,7 @@ class Service:
         discard_state: bool = False,
         may_lose: bool = False,
         allow_unseen: bool = False,
+        accept: Sequence[str] = (),
         wait_s: float = 30.0,
         on_progress: Callable[[Switch], None] = ignore,
     ) -> Switch:
@@ -230,11 +231,13 @@ class Service:
         Args:
             run_by: Higher version whose replicas run this version's code, as after a rollback; None for its own.
             at: First position that the version answers; 0 for the next one.
-            discard_state: Whether to omit all checks. The replicas then answer with a state of their own, even if it
-                lacks changes; standbys compute one from the log.
+            discard_state: Whether the replicas answer with a state of their own, even if it lacks changes; standbys
+                compute one from the log.
             may_lose: Whether standbys may drop attributes or timers of the present state.
             allow_unseen: Whether to promote a higher version whose replicas have not all reported. The log then does
                 not say whether it continues the state, so `rewind` cannot always tell whether it is harmless.
+            accept: Epochs of other versions to which a state of their own may apply the new rules, as the refusal
+                names them.
             wait_s: Longest wait for the end of the previous epoch, and then for an answer; 0 returns at once.
 
         Raises:
@@ -243,7 +246,7 @@ class Service:
                 none of its replicas computes the answers in the log.
         """
         return ForcedSwitch(self._log, self._routes, discard_state, wait_s, on_progress).promote(
-            version, run_by=run_by, at=at, may_lose=may_lose, allow_unseen=allow_unseen
+            version, run_by=run_by, at=at, may_lose=may_lose, allow_unseen=allow_unseen, accept=accept
         )
 
     def rewind(

@@ -54,6 +54,12 @@ def force_promote(
     discard_state: DiscardOption = False,
     may_lose: LoseOption = False,
     allow_unseen: UnseenOption = False,
+    accept: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--accept", metavar="NAME", help="Accept new rules for the past epochs that a refusal names."
+        ),
+    ] = None,
     options: ReplicaOptions,
     output: RefusableOption = Output.TEXT,
 ) -> None:
@@ -74,6 +80,7 @@ def force_promote(
             discard_state=discard_state,
             may_lose=may_lose,
             allow_unseen=allow_unseen,
+            accept=accept or (),
             wait_s=wait,
             on_progress=on_progress,
         )

@@ -35,6 +35,7 @@ from sequencer.local.processes import stop_all
 from sequencer.local.project import project_files
 from sequencer.node.logs import has_event
 from sequencer.node.status import NodeStatus, ServiceStatus
+from sequencer.verdict.past_rules import consent_for, epochs_of_other_versions
 
 _ANSWERS_S_MAX: Final = 5.0
 """Longest wait for the answers to the newest message. After it, the replay compares the earlier ones."""
@@ -344,7 +345,10 @@ class ServiceSupervisor:
             return False
         if is_old:
             if self._replicas.keys() <= {one.replica for one in status.connected or ()}:
-                service.force_promote(self.code.version, wait_s=0, discard_state=True)
+                # Here, new code is meant to apply to the whole past.
+                view = service._routes.view()
+                past = consent_for(epochs_of_other_versions(view, self.code.version))
+                service.force_promote(self.code.version, wait_s=0, discard_state=True, accept=[past])
             return False
         if self._retiring:
             self._retire(leader, status)
