@@ -134,13 +134,8 @@ def headlines(cluster: ClusterStatus, options: str = "") -> list[str]:
     if leader is not None and (holder := leader.retention.holder) is not None:
         steps = gateway_hold_steps(holder.name or "") if holder.kind == "gateway" else ()
         lines.append(" ".join((describe_holder(holder), *(as_advice(one, options) for one in steps))))
-    lines += [
-        f"Service {one.name} is announced at position {one.position}, and has not registered. "
-        + as_advice(
-            Step("Start it, or release its log with {command}.", "service delete", (one.name,)), options
-        )
-        for one in (leader.expected if leader else ())
-    ]
+    for absent in (one.problem for one in (leader.expected if leader else ())):
+        lines.append(" ".join((absent.text, *(as_advice(one, options) for one in absent.steps))))
     lines += [
         f"Node {found.node} may have lost acknowledged bytes (term {found.claim.term}, position "
         f"{found.claim.position}). It cannot lead until it has checked this with its peers."

@@ -5,6 +5,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import SwitchKind, SwitchMethod
 from sequencer._wordings import Wording
 
@@ -158,6 +159,13 @@ class ExpectedService(EarlyStart, frozen=True, kw_only=True):
 
     id: int
     name: str
+
+    @property
+    def problem(self) -> Problem:
+        """The finding, with its step."""
+        text = f"Service {self.name} is announced and has never run. Its inputs from {self.position} on wait."
+        step = Step("Start it, or release its log with {command}.", "service delete", (self.name,))
+        return Problem("never_started", text, {"service": self.name}, (step,))
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from typing import Final
 
-from sequencer._problems import Step
 from sequencer.admin._service_health import CODES
 from sequencer.admin._service_views import judge_with_view
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed
@@ -32,10 +31,8 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
         return
     known = [one for one in seen.leader.services if one.is_in_use]
     services = [judge_with_view(one, seen.views.get(one.id), seen.options) for one in known]
-    for absent in seen.leader.expected:
-        text = f"Service {absent.name} is announced and has never run. Its inputs from {absent.position} on wait."
-        step = Step("Start it, or release its log with {command}.", "service delete", (absent.name,))
-        yield advised(Verdict.WARNING, "never_started", text, (step,), options=seen.options)
+    for absent in (one.problem for one in seen.leader.expected):
+        yield advised(Verdict.WARNING, absent.code, absent.text, absent.steps, options=seen.options)
     if not services:
         yield Finding(Verdict.OK, "no_services", "No service is registered.")
     if working := [one.name for one in services if one.state == "up" and not one.remedies]:
