@@ -20,6 +20,7 @@ from e2e.cluster.cache import REPOSITORY
 from e2e.evidence import collect
 from e2e.exchange import NAMESPACE as EXCHANGE_NAMESPACE
 from e2e.exchange import READY_S, Exchange
+from e2e.installation import NAMESPACE as OPERATOR_NAMESPACE
 from e2e.installation import Installation
 from e2e.namespaces import Namespace, new_namespace
 from e2e.object_store import ObjectStorage
@@ -120,6 +121,9 @@ def place_of_exchange(
     place = Namespace(EXCHANGE_NAMESPACE, kubectl)
     # The namespace of the previous test may still be terminating.
     kubectl.run("delete", "namespace", place.name, "--ignore-not-found", limit_s=READY_S)
+    # With this record, the cluster would continue the data of that test.
+    record = f"record.{place.name}.main"
+    kubectl.run("--namespace", OPERATOR_NAMESPACE, "delete", "configmap", record, "--ignore-not-found")
     yield place
     _keep_evidence(request, place, provider, say)
     kubectl.run("delete", "namespace", place.name, "--ignore-not-found", "--wait=false")
