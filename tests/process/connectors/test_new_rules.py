@@ -85,3 +85,15 @@ def test_code_that_can_neither_go_on_nor_rebuild_keeps_the_rows_until_it_is_corr
     scene.publish([Received(3)])
     with run(SHARED, True):
         wait_for_rows(path, 1, 2, 3)
+
+
+def test_a_projection_does_not_fall_back_to_the_default_file_unless_it_is_rebuilt(filled):
+    scene, path, run = filled
+    with scene.reader(projection(DIALECT, False), "report"):
+        scene.problem("report", "target_unset")
+        scene.publish([Received(3)])
+    with run(DIALECT, False):
+        wait_for_rows(path, 1, 2, 3)
+    with scene.reader(projection(DIALECT, False), "report"):
+        scene.follow(scene.problem("report", "target_unset"), "rebuild", "--yes")
+        assert not scene.facts("report").problem

@@ -13,8 +13,9 @@ import contextlib
 import random
 import shutil
 import sqlite3
+import time
 import traceback
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from uuid import UUID
@@ -470,3 +471,17 @@ def test_a_file_that_is_no_database_needs_a_person(start, tmp_path):
     (tmp_path / "notes").write_text("notes " * 100)
     with pytest.raises(StopReading, match="notes: file is not a database"):
         start(f"sqlite:///{tmp_path}/notes")
+
+
+@pytest.mark.parametrize("is_portable", [None, False])
+def test_a_date_stands_for_its_midnight_in_utc_on_any_host(
+    start, postgres, monkeypatch, request, is_portable
+):
+    request.addfinalizer(time.tzset)
+    url = postgres.new_schema()
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "CET-1")
+        time.tzset()
+        report = start(url, Table("days", {"at": datetime}), portable=is_portable)
+        report.commit(("INSERT INTO days VALUES ($1)", date(2026, 3, 1)))
+    assert sql(url, "SELECT at FROM days") == [(datetime(2026, 3, 1, tzinfo=UTC),)]

@@ -5,6 +5,7 @@ import socket
 
 import pytest
 from support.expected import expect
+from support.fix.desk import TRADED_SYMBOL
 from support.fix.operation import log_on, log_out, receive, trade, wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
@@ -14,7 +15,9 @@ from support.processes.dev_cluster import WAIT_S
 
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
-    parties = counterparties(*map(Terms, ("DEAD", "DEAF", "GONE", "STAYS")), confirm_every_s=1)
+    parties = counterparties(
+        *map(Terms, ("DEAD", "DEAF", "GONE", "STAYS", "AWAY", "TAKER")), confirm_every_s=1
+    )
     with run_venue(
         tmp_path_factory.mktemp("delivery"), parties, nodes=1, options=("--timeout", "60")
     ) as running:
@@ -50,6 +53,21 @@ def test_a_logout_confirms_no_unread_report(venue):
         # A proxy closes in this way, without a reset.
         peer.socket.shutdown(socket.SHUT_WR)
         assert repeated(venue, "deaf") == ["unread"]
+
+
+def test_an_answer_from_behind_a_gap_confirms_no_report_that_was_never_sent(venue):
+    with log_on(venue, "away") as peer:
+        trade(peer, "resting", symbol=TRADED_SYMBOL)
+        log_out(peer)
+    with log_on(venue, "taker") as taker:
+        trade(taker, "taking", symbol=TRADED_SYMBOL, side="2")
+        log_out(taker)
+    wait_for_session(venue, "away", lambda one: one.undelivered == 1, "has a fill")
+    with log_on(venue, "away", next_out=peer.next_out) as peer:
+        peer.send(f"35=0|112={receive(peer, '1')[112]}", "35=1|112=read")
+        receive(peer, "0")
+    assert wait_for_session(venue, "away", lambda one: not one.address, "has left").undelivered == 1
+    assert repeated(venue, "away") == ["resting"]
 
 
 def test_a_gateway_that_stops_logs_out_and_its_successor_repeats_no_report(venue):

@@ -3,6 +3,7 @@
 import json
 import shutil
 
+from sequencer.cli.exits import ExitCode
 from support.fix.operation import fix, log_on, log_out, trade, wait_for_session
 from support.fix.quickfix import Terms
 from support.fix.venue import counterparties, run_venue
@@ -26,3 +27,9 @@ def test_the_store_has_all_days_after_the_gateway_has_lost_its_disk(tmp_path):
         if one["type"] in "D8"
     ]
     assert trades == [(kind, one) for one in ("first", "second", "third") for kind in "D8"]
+    assert done.code == 0
+
+    second = sorted((tmp_path / "store").glob("clusters/*/fix/*/acme/*/0*"))[1]
+    second.unlink()
+    done = fix(venue, "log", "acme", "--stored", *store, "--from-time", "2020-01-01T00:00Z", "--last", 1)
+    assert (done.code, "incomplete" in done.error) == (ExitCode.FAILED, True)

@@ -123,6 +123,13 @@ _FORMS = {
         *_ORDERED,
         *("{s} || {s}", "({s} || {z})", "CAST({z} AS text)", "lower({s})", "upper({s})", "trim({s})"),
         "replace({s}, 'a', {s})",
+        *(
+            'lower(({s}) COLLATE "C")',
+            'least(({s}) COLLATE "C", {s})',
+            '(SELECT max({S} COLLATE "C") FROM o)',
+        ),
+        """CASE WHEN {s} < ({s}) COLLATE "C" THEN 'less' END""",
+        '(SELECT {S} FROM o ORDER BY {S} COLLATE "C", k LIMIT 1)',
     ],
     "y": ["({y} || {y})"],
     "b": [

@@ -70,6 +70,8 @@ class PostgresServer:
             (self._home / "password").write_text(PASSWORD, encoding="utf-8")
             (self._home / "password").chmod(0o644)
             options = "-D data -U admin --pwfile password -A password -E UTF8 --no-locale --no-sync".split()  # noqa: SIM905
+            # Like most servers, it orders texts by the rules of a language.
+            options += ["--locale-provider=icu", "--icu-locale=en-US"]
             done = subprocess.run([self.programs / "initdb", *options], capture_output=True, **self._as_user)
             assert done.returncode == 0, done.stderr
             self.start()

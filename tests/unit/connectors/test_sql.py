@@ -174,7 +174,7 @@ def test_the_dialect_of_sqlite_works_unless_the_projection_is_portable(statement
         ("item LIKE 'T%'", "1", "false"),
         ("CAST(count * 1.5 AS integer)", "1", "2"),
         ("count + 1 || 'st'", "2", "2st"),
-        ("coalesce((SELECT NULL UNION SELECT 'a' ORDER BY 1 LIMIT 1), 'null')", "null", "a"),
+        ("coalesce((SELECT NULL UNION SELECT 7 ORDER BY 1 LIMIT 1), 0)", "0", "7"),
     ],
 )
 def test_sqlite_keeps_its_own_rules_unless_the_projection_is_portable(value, old, new, tmp_path):
@@ -185,6 +185,14 @@ def test_sqlite_keeps_its_own_rules_unless_the_projection_is_portable(value, old
     for is_portable, right in ((False, old), (True, new)):
         for database in ("", f"sqlite:///{tmp_path}/{is_portable}.db"):
             assert running(*statement, database=database, is_portable=is_portable)[0]["item"] == right
+
+
+@pytest.mark.parametrize("value", ["lower({}) = 'tea'", "least({}, 'zoo') = 'tea'", "{} > 'n'"])
+def test_what_follows_the_locale_of_a_server_is_not_shared(value):
+    with pytest.raises(StopReading) as raised:
+        running("DELETE FROM sales WHERE " + value.format("item"), is_portable=None)
+    assert problem_of(raised.value).code == "statement_not_portable"
+    assert not running("DELETE FROM sales WHERE " + value.format('item COLLATE "C"'), is_portable=None)
 
 
 def test_a_computed_float_keeps_the_digits_of_sqlite_in_a_decimal_column():

@@ -5,11 +5,12 @@ import time
 
 import pytest
 from life.edges.ground import dice_of
+from sequencer._records._fix_entries import encode_entry
+from sequencer.backup._fix_messages import verify_fix_messages
 from sequencer.errors import ConfigError
 from sequencer.fix import MessageFilter
 from sequencer.fix._archive import Archive, OpenDay
 from sequencer.fix._day_files import list_parts, part_path
-from sequencer.fix._entries import encode_entry
 from sequencer.fix._facts import SessionState
 from sequencer.fix._history import read_stored
 from sequencer.fix._store import Store
@@ -119,3 +120,27 @@ def test_a_limit_spares_young_days_and_the_last_two_of_a_present_session(tmp_pat
     assert stored(url, since_ns=0) == [0, 21, 22, 31, 32]
     files.archive.expire(time.time() + 3600, {})
     assert not files.archive.store.list("clusters")
+
+
+def test_a_verification_finds_each_damaged_object_and_each_gap(tmp_path):
+    gateway = Files(tmp_path / "a", str(tmp_path / "store"))
+    gateway.begin(5)
+    for position in (10, 20, 30):
+        gateway.add(position, 2)
+        gateway.add(position + 1)
+        gateway.copy()
+
+    def faults():
+        return [one.is_damage for one in verify_fix_messages(gateway.archive.store, "c")]
+
+    assert faults() == []
+    *earlier, last = sorted((tmp_path / "store").glob("clusters/c/fix/*/acme/5/0*"))
+    assert len(earlier) == 2
+    for path in (*earlier, last):
+        whole = path.read_bytes()
+        for damaged in (b"", whole[:-1], whole + b"x", whole[:50] + b"?" + whole[51:]):
+            path.write_bytes(damaged)
+            assert faults() == [True]
+        path.unlink()
+        assert faults() == [False] * (path != last)
+        path.write_bytes(whole)

@@ -7,10 +7,10 @@ import time
 from types import SimpleNamespace
 
 import pytest
+from sequencer._records._fix_entries import encode_entry
 from sequencer.fix import MessageFilter, read_day
 from sequencer.fix._answers import _read
 from sequencer.fix._days import list_days
-from sequencer.fix._entries import encode_entry
 from sequencer.fix._facts import SessionState
 from sequencer.fix._requests import ReadMessages
 from sequencer.fix._store import Store

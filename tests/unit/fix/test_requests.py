@@ -10,10 +10,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer._records._fix_entries import encode_entry
 from sequencer.errors import ConfigError
 from sequencer.fix import CounterpartyConfig, FixConfig, MessageFilter, _day_files, read_day
 from sequencer.fix._day_files import BEGINNING, DayFiles
-from sequencer.fix._entries import encode_entry
 from sequencer.fix._requests import (
     Changed,
     HoldSessions,

@@ -231,3 +231,11 @@ def test_only_the_spelling_of_statements_may_change(changed, is_equal):
 def test_the_order_of_statements_counts_if_one_may_read_the_table_of_another():
     copy = ("UPDATE a SET n = (SELECT count(*) FROM b)",)
     assert normal(copy, ADD) != normal(ADD, copy)
+
+
+def test_a_loop_over_a_set_may_have_any_order():
+    first, second = [SET, ADD], [(SET[0], 6, "y"), (ADD[0], 2)]
+    assert normal(*first, *second) == normal(*second, *first)
+    assert normal(*first, *second) != normal((SET[0], 6, "x"), ADD, (SET[0], 5, "y"), (ADD[0], 2))
+    delete = ("DELETE FROM b WHERE n = $1", 1)
+    assert normal(delete, ADD) != normal(ADD, delete)

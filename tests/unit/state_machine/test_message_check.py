@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from sequencer.client.messages import encode_message
 from sequencer.errors import RejectedError
-from sequencer.state_machine import MisuseError, message
+from sequencer.state_machine import MisuseError, from_json, message
 from sequencer.testing import MemoryLog
 from support.expected import expect_error
 
@@ -115,3 +115,11 @@ def test_a_class_that_nobody_can_decode_is_a_misuse():
 
     with expect_error(MisuseError):
         encode_message(Either(Leg("X")))
+
+
+@pytest.mark.parametrize("text", ['{"currency": "JPY"}', '{"legs": [{"symbol": "A", "currency": "JPY"}]}'])
+def test_no_value_of_json_is_dropped(text):
+    with pytest.raises(msgspec.DecodeError, match="no field 'currency'"):
+        from_json(Order, text)
+    found = from_json(Order, '{"legs": [{"symbol": "A", "priceLimit": 2}], "price": 0.10000000000000000001}')
+    assert found == Order((Leg("A", 2),), price=Decimal("0.10000000000000000001"))

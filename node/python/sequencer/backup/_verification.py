@@ -14,6 +14,7 @@ import msgspec
 from sequencer.backup._core_log import OnProgress
 from sequencer.backup._core_states import CoreStates, StoredState
 from sequencer.backup._exports import BaseFinder, export_problem
+from sequencer.backup._fix_messages import verify_fix_messages
 from sequencer.backup._keys import KeyUse, needed_start
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._log_parts import LogPart
@@ -51,7 +52,7 @@ class LogCheck(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         error: Why it is damaged, or cannot be restored to its end; None if it can.
-        warning: Evidence that the cluster had more log than the store has.
+        warning: Evidence that the cluster had more log or FIX messages than the store has.
         gaps: Start and end of the log that the store lacks, although retention has not deleted it.
     """
 
@@ -139,7 +140,7 @@ def verify_logs(
 
 
 def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnProgress) -> LogCheck:
-    """Make the checks of a restore of `latest`, and read all other parts, states of the core, and exports."""
+    """Make the checks of a restore of `latest`, and read all other parts, core states, exports and FIX messages."""
     errors = _Errors()
     warning = None
     services: dict[int, str] = {}
@@ -155,7 +156,10 @@ def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnPro
     warnings = _Errors(*filter(None, [warning]))
     with warnings.noting():
         replacement_of(archive.store, archive.cluster)
-    warning = " ".join(warnings.texts) or None
+    with errors.noting():
+        for fault in verify_fix_messages(archive.store, archive.cluster):
+            (errors if fault.is_damage else warnings).texts.append(fault.text)
+    warning = " ".join(warnings.texts[:_SHOWN_MAX]) or None
     states = CoreStates(archive.store, cluster=archive.cluster)
     for state, failed in archive.store.read_ahead(states.oldest(start), partial(_load, states)):
         if failed.texts and state in takewhile(state.__ge__, states.oldest(state.position)):

@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Final
 
+from sequencer._records._fix_entries import SESSION_CODES, Entry
 from sequencer.errors import SequencerError
 from sequencer.fix._connection import Connection
 from sequencer.fix._duties import Duties
-from sequencer.fix._entries import Entry
 from sequencer.fix._facts import Facts, SessionState
 from sequencer.fix._halts import Halts
 from sequencer.fix._handshake import NOT_FINALIZED, Handshake
@@ -49,6 +49,7 @@ class Acceptor:
         handshakes: The other connections, oldest first, and whether each has sent its Logon.
         waiting: Connections with work that could not be done yet, in their order.
         delivered_below: Each counterparty has proved to this gateway that it has the messages below this number.
+        unwritten: For a session, the number of its newest report that no connection of any gateway has got.
         is_leaving: Whether the gateway is about to give up its role, and so admits nobody.
         counts: Events that the log does not show, by session and kind; those of no session have an empty name.
         last_events: Why each session's last connection was refused or has ended, with the wall clock.
@@ -72,6 +73,7 @@ class Acceptor:
         self.handshakes: dict[Handshake, bool] = {}
         self.waiting: dict[Connection, None] = {}
         self.delivered_below: dict[str, int] = {}
+        self.unwritten: dict[str, int] = {}
         self.is_leaving = False
         self.counts: Counter[tuple[str, str]] = Counter()
         self.last_events: dict[str, tuple[int, str]] = {}
@@ -92,6 +94,7 @@ class Acceptor:
             session, was_in_doubt=self.state.doubted_days.get(session.name) == session.previous_day
         )
         self.delivered_below[session.name] = 0
+        self.unwritten.pop(session.name, None)
 
     def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:
         """Store a message, and offer it to the connection."""
@@ -101,6 +104,8 @@ class Acceptor:
             if (connection := self.connections.get(session.name)) is not None:
                 connection.on_entry(entry)
                 self._written[connection] = None
+            elif self._role_epoch and entry[3] not in SESSION_CODES:
+                self.unwritten[session.name] = entry[0]
 
     def on_record(self, record: Record) -> None:
         """Let the connection of a session follow a record."""
@@ -176,6 +181,8 @@ class Acceptor:
         """Continue with the numbers of the log. In the same role epoch, what was published is still in flight."""
         if role_epoch != self._role_epoch:
             self._role_epoch = role_epoch
+            # Another gateway may have written them since.
+            self.unwritten.clear()
             self.publisher.settle()
             self.halts.forget()
         is_lacking = self.state.doubts or any(files.trouble for files in self.store.days.values())

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from sequencer._native import FixSession
+from sequencer._records._fix_entries import Entry
 from sequencer.errors import RejectedError, StorageError
-from sequencer.fix._entries import Entry
 from sequencer.fix._facts import SessionState
 from sequencer.fix._mapping import Encoded, encode
 from sequencer.fix._message import NOT_AVAILABLE, OTHER, FixMessage, Refuse
@@ -102,6 +102,7 @@ class Connection(asyncio.Protocol):
         self._silenced_ns: int | None = None
         self._is_full = self._is_closed = self._is_leaving = self._has_garbled = False
         self._has_published_request = False
+        self._void_below = 0
         self._kept_ns = 0
         self._next_step: asyncio.Handle | None = None
 
@@ -263,13 +264,16 @@ class Connection(asyncio.Protocol):
     def _note_proof(self) -> None:
         # fault: buffers-count-as-delivered/2
         below, guard = self._session.delivered_below, self._guard
+        if self._name in self._acceptor.unwritten:
+            # The counterparty has answered from behind a gap, and has not asked for it yet.
+            self._void_below = below
         if below > self._acceptor.delivered_below.get(self._name, below):
             if guard.awaits_request:
                 # fault: reply-leaves-before-its-frame/2, reset-discards-unsent-reports/1, buffers-count-as-delivered/1
                 # fault: closed-socket-gets-the-reports/1, logout-counts-as-a-proof/1
                 guard.on_resend(self._state.next_out)
             # A counterparty that has not reset its numbers takes our messages for those of the day before.
-            if guard.has_counted and not guard.reason:
+            if guard.has_counted and not guard.reason and below > self._void_below:
                 self._acceptor.delivered_below[self._name] = below
 
     def _pause(self) -> None:
@@ -396,6 +400,8 @@ class Connection(asyncio.Protocol):
             # fault: reply-leaves-before-its-frame/1, gap-fill-passes-missing-messages/1, resend-has-the-time-of-now
             if not self._session.write(entry, clocks):
                 break
+            if entry[0] == self._acceptor.unwritten.get(self._name):
+                del self._acceptor.unwritten[self._name]
         if not entries:
             # fault: gap-fill-passes-missing-messages/3
             self._on_missing(number, files.trouble)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from sequencer.fix._entries import Entry, Point, decode_entries
+from sequencer._records._fix_entries import Entry, Point, decode_entries
 
 PART_BYTES: Final = 512 << 10
 """A part is checked, or searched for a number, in one step of the event loop."""

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from sequencer._records._fix_entries import Point, decode_entries
 from sequencer.fix._day_files import list_parts, part_path
-from sequencer.fix._entries import Point, decode_entries
 
 LINK: Final = "after"
 

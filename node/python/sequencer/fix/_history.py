@@ -8,11 +8,11 @@ from typing import Final, Literal
 
 import msgspec
 
+from sequencer._records._fix_entries import Entry, Point, decode_entries
 from sequencer.errors import ConfigError, FailedError
 from sequencer.fix._archive import Archive, fetch
 from sequencer.fix._day_files import BEGINNING, list_parts, part_path
 from sequencer.fix._days import Piece, last_time_ns, list_days, pieces_of_day, pieces_since
-from sequencer.fix._entries import Entry, Point, decode_entries
 from sequencer.gateway._settings import group_id
 from sequencer.object_store import ObjectStore
 
@@ -198,4 +198,7 @@ def _read_folder(
     for piece in reversed(pieces_for(folder, days[-1 - previous], wanted, None, previous=previous)):
         yield from (found[1] for found in scan(folder, piece, wanted) if found is not None)
     if not previous and last_time_ns(folder, days[-1]) < (wanted.until_ns or wanted.since_ns or 0):
-        yield remark(0, "These files end before that time. If this gateway has stopped, try another one.")
+        yield remark(
+            0,
+            "These files end before that time. Try another gateway, or omit the time to read up to their end.",
+        )

@@ -15,9 +15,9 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from sequencer._records._fix_entries import Entry, Point
 from sequencer.errors import StorageError, SubscriptionEndedError
 from sequencer.fix._day_files import BEGINNING, PART_BYTES, DayFiles
-from sequencer.fix._entries import Entry, Point
 from sequencer.fix._facts import Change, Facts, SessionState
 from sequencer.fix._mapping import Translator
 from sequencer.fix._records import Hold, Mark, Record, Step, decode_record

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from sequencer._problems import Step
-from sequencer.fix._entries import SESSION_CODES, Entry
+from sequencer._records._fix_entries import SESSION_CODES, Entry
 from sequencer.fix._facts import SessionState
 from sequencer.fix._message import FixMessage
 

@@ -14,9 +14,9 @@ import msgspec
 
 from sequencer import _problems
 from sequencer._native import FixDictionary
+from sequencer._records._fix_entries import SESSION_CODES, Entry, encode_entry
 from sequencer.client import Restore
 from sequencer.fix._dictionary import unpack
-from sequencer.fix._entries import SESSION_CODES, Entry, encode_entry
 from sequencer.fix._facts import Change, Facts, SessionState, Unsettled, earlier_skip, last_restore
 from sequencer.fix._mapping import Sender, Translator, encode
 from sequencer.fix._message import Counterparty

@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from sequencer._records._fix_entries import Point
 from sequencer._system import _paths
 from sequencer.environment import SYSTEM
 from sequencer.errors import StorageError
 from sequencer.fix._day_files import BEGINNING, DayFiles
 from sequencer.fix._days import Link, list_days, write_link
-from sequencer.fix._entries import Point
 from sequencer.fix._facts import SessionState
 from sequencer.hosting.failed_saves import FailedSaves
 from sequencer.types import Position

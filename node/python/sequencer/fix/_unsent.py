@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from sequencer.fix._entries import Entry
+from sequencer._records._fix_entries import Entry
 from sequencer.fix._mapping import Encoded
 
 KEPT_BYTES: Final = 1 << 20

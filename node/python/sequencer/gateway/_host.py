@@ -345,8 +345,9 @@ class GatewayHost:
         readable = await self._admission.readable_from() if self._snapshots.are_shared else 0
         return await self._snapshots.find(self._past.can_read, self._past.is_lost, readable)
 
-    def _trouble(self) -> tuple[Problem | None, str]:
-        return self.member.problem, f"{self.save_failure} {self.gateway._save_failure()}".strip()
+    def _trouble(self) -> tuple[Problem | None, str] | None:
+        found = self.member.problem, f"{self.save_failure} {self.gateway._save_failure()}".strip()
+        return found if any(found) or self.member.state is not GatewayState.STARTING else None
 
     async def _await_stop(self, stopping: asyncio.Event) -> None:
         self._is_stopping = await stopping.wait()

@@ -13,16 +13,27 @@ from sequencer.errors import SequencerError
 
 _EVERY_S: Final = 1.0
 """The leader forgets a trouble after five seconds, and `doctor` then takes the gateway for stopped."""
+_STARTING_S: Final = 0.1
 _REFUSED_S: Final = 30.0
 """Pause after a refusal, as by a leader of an earlier release."""
 
 
 async def keep_reporting(
-    client: Client, group: str, name: str, look: Callable[[], tuple[Problem | None, str]] = lambda: (None, "")
+    client: Client,
+    group: str,
+    name: str,
+    look: Callable[[], tuple[Problem | None, str] | None] = lambda: (None, ""),
 ) -> None:
-    """Report from the event loop that serves the clients. `look` returns the halt, and why saves fail."""
+    """Report from the event loop that serves the clients.
+
+    Args:
+        look: Returns the halt, and why saves fail; None while the gateway starts, which may fail each time.
+    """
     while True:
-        halt, save_failure = look()
+        if (found := look()) is None:
+            await asyncio.sleep(_STARTING_S)
+            continue
+        halt, save_failure = found
         facts = {} if halt is None else halt.facts
         _, _, body = _native.encode_request(
             "report_gateway",

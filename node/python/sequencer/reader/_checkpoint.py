@@ -63,6 +63,8 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     """Recent messages of a projection, by which the host notices handlers that write other rows."""
     code: str = ""
     """Digest of the code that reproduces the samples; empty if none has taken any."""
+    is_configured: bool = False
+    """Whether the configuration has named the target, in place of a default."""
 
     def to_text(self) -> str:
         """Encode it as JSON. Equal checkpoints have equal texts."""

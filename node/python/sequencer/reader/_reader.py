@@ -174,6 +174,8 @@ class Sink(Reader, Generic[Effect]):
     effects: list[Effect]
     delivery: Delivery
 
+    _is_configured = False
+    """Whether the configuration names the target, in place of a default."""
     _target_note: Problem | None = None
     """What the user should know of the target, although it works. The host reads this after its first commit."""
     _normal_effects: ClassVar[Callable[[Sequence[Any]], bytes] | None] = None

@@ -35,7 +35,7 @@ from sequencer.reading._backlog import Backlog
 from sequencer.reading._batch_limit import BatchLimit
 from sequencer.reading._rehearsal import rehearse
 from sequencer.reading._remedies import Work, asked_wait_s, asks_for_less, is_outage, poisoned
-from sequencer.reading._resume import lost_history, resume, with_schemas
+from sequencer.reading._resume import lost_history, resume, with_schemas, with_target
 from sequencer.reading._samples import Sampler
 from sequencer.reading._selecting import Selector
 from sequencer.reading._turn import IDLE_REPORT_S, POLL_S, REPORT_S, Turn, TurnOver
@@ -138,6 +138,8 @@ class Deliverer:
         """Replace the stored checkpoint by the first one of an attempt, and return that."""
         reader, sink = self._reader, self._sink
         checkpoint = with_schemas(reader, checkpoint, stored, self.dispatcher.decoders.classes, turn.facts)
+        if sink is not None:
+            checkpoint = with_target(sink, checkpoint, turn.facts)
         if self._sampler is not None:
             checkpoint = await self._sampler.checked(turn, checkpoint, stored)
         if stored is None or clears:

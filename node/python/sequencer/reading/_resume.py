@@ -6,7 +6,7 @@ available".
 """
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -172,6 +172,22 @@ def with_schemas(
     if stored is not None and known and changes and stored.token not in facts.skips:
         raise changed_handlers(reader, " and ".join(changes), checkpoint, stored, facts)
     return msgspec.structs.replace(checkpoint, schemas=tuple(sorted(handled)))
+
+
+def with_target(sink: Sink[Any], checkpoint: Checkpoint, facts: ReaderFacts) -> Checkpoint:
+    """Note in the first checkpoint of an attempt whether the configuration names the target.
+
+    Raises:
+        StopReading: It no longer does. The default target would move the hold, and so strand the real one.
+    """
+    if not sink._is_configured and facts.data and Checkpoint.from_text(facts.data).is_configured:
+        text = "The configuration has named a database so far, but this instance has none."
+        steps = (
+            Step("Set `database`, or the variable that it names, and restart the reader."),
+            Step("To move to the default file for good, run {command}.", "reader rebuild", (facts.name,)),
+        )
+        raise Problem("target_unset", text, {}, steps).error(StopReading)
+    return msgspec.structs.replace(checkpoint, is_configured=sink._is_configured)
 
 
 def changed_handlers(

@@ -39,6 +39,7 @@ from sequencer.state_machine.inputs import (
     Progress,
     Record,
 )
+from sequencer.state_machine.message_check import from_json
 from sequencer.state_machine.messages import Schema, message, schema_of, upcast
 from sequencer.state_machine.requests import Request, Requests
 from sequencer.state_machine.tables import ExpiringTable, Table
@@ -73,6 +74,7 @@ __all__ = [
     "StoppedError",
     "Table",
     "answers",
+    "from_json",
     "handles",
     "invariant",
     "message",

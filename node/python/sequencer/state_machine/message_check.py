@@ -7,12 +7,14 @@ skip any other message, or read a default in place of a misspelt field.
 import dataclasses
 from collections.abc import Callable, Mapping
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 
 from sequencer.errors import RejectedError
 from sequencer.state_machine._errors import MisuseError
+
+S = TypeVar("S", bound=msgspec.Struct)
 
 _ENCODE: Final = msgspec.msgpack.Encoder().encode
 _FAULTS: Final = (msgspec.MsgspecError, TypeError, ValueError, ArithmeticError, RecursionError)
@@ -39,6 +41,17 @@ def encode_checked(message: msgspec.Struct) -> bytes:
             kind="invalid_message",
         ) from error
     return payload
+
+
+def from_json(struct: type[S], text: bytes | str) -> S:
+    """Decode a message from JSON. Unlike `msgspec.json.decode`, it refuses a field that the class lacks.
+
+    Raises:
+        msgspec.DecodeError: The text is no JSON, or does not match the class at some depth.
+    """
+    message = msgspec.json.decode(text, type=struct)
+    check_nothing_ignored(msgspec.json.decode(text), message)
+    return message
 
 
 def check_nothing_ignored(given: object, decoded: object, path: str = "$") -> None:

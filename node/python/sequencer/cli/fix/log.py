@@ -3,7 +3,7 @@
 import contextlib
 import re
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from datetime import datetime
 from enum import StrEnum
 from pathlib import Path
@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from sequencer._problems import Problem
 from sequencer._text._printable import printable
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.fix.options import GroupOptions, NameArgument
 from sequencer.cli.output import ItemsOption, Output, print_json, print_note
-from sequencer.errors import RefusedError
+from sequencer.errors import FailedError, RefusedError
 
 if TYPE_CHECKING:
     from sequencer.fix import LoggedMessage, MessageFilter
@@ -105,6 +106,7 @@ def log(
 
     It reads those since the last reset, and with a time all that the gateway keeps.
     An outgoing message is shown once, when it gets its number, also if the counterparty is absent.
+    With --state or --stored, it fails if messages may be missing.
 
     Example: sequencer fix log acme --text order-17
     """
@@ -132,12 +134,14 @@ def log(
         text=text,
     )
     messages: Iterable[LoggedMessage]
+    gaps: list[str] = []
     if state is not None or stored:
         messages = (
             _read_stored(options, gateways.group, name, wanted, previous=previous)
             if state is None
             else read_day(state, name, wanted, previous=previous)
         )
+        messages = _noting_gaps(messages, gaps)
         messages = messages if last is None else deque(messages, last)
     else:
         try:
@@ -150,10 +154,22 @@ def log(
     count = 0
     for count, message in enumerate(messages, 1):  # noqa: B007  # used behind the loop
         print_json(message) if output is Output.JSON else typer.echo(_line(message))
+    if gaps:
+        text = f"The export is incomplete: {gaps[0]}"
+        raise Problem("export_incomplete", text, {"gaps": len(gaps)}).error(FailedError)
+    if (state is not None or stored) and not (previous or until):
+        print_note("This ends where the files end. A gateway may have later messages.")
     if not count:
         print_note(f"No message of that {'time' if since or until else 'day'} matches.")
     elif state is None and not stored and last is None and count == _LAST:
         print_note(f"These are the newest {_LAST}. For more, use --last or --state.")
+
+
+def _noting_gaps(messages: "Iterable[LoggedMessage]", gaps: list[str]) -> "Iterator[LoggedMessage]":
+    for one in messages:
+        if not one.time_ns:
+            gaps.append(one.text)
+        yield one
 
 
 def _read_stored(

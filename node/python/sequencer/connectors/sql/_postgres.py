@@ -14,6 +14,7 @@ import hashlib
 import re
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from datetime import date, datetime
 from decimal import Decimal
 from operator import itemgetter
 from typing import Any, Final, TypeVar
@@ -28,6 +29,7 @@ from sequencer.connectors.sql._database import BOOKKEEPING, REPLACE_CHECKPOINT, 
 from sequencer.connectors.sql._postgres_url import Login, UrlError, read_url
 from sequencer.connectors.sql._statements import Run, regroup
 from sequencer.connectors.sql._translation import TYPE_NAMES, Plan, Rules
+from sequencer.connectors.sql._values import convert
 from sequencer.reader import EffectRefused, Retry, StopReading
 
 T = TypeVar("T")
@@ -197,6 +199,9 @@ class Postgres:
                 raise EffectRefused(
                     f"${index + 1} is a {found.pop().__name__}, but {self.place} expects {parameter.name}: {sql}"
                 )
+            if parameter.name == "timestamptz":
+                # For a date, asyncpg would take the midnight of this host.
+                rows = [(*row[:index], _as_time(row[index]), *row[index + 1 :]) for row in rows]
         await described.executemany(rows)
 
     async def _describe(self, text: str, sql: str, known: dict[str, Any]) -> Any:  # noqa: ANN401  # asyncpg has no types
@@ -288,6 +293,10 @@ def _parameter_in(error: BaseException | None) -> str:
 async def _call(method: Callable[..., Awaitable[T]], *arguments: object) -> T:
     """Call a method only when it is awaited. Those of a statement raise at once if the connection has ended."""
     return await method(*arguments)
+
+
+def _as_time(value: object) -> object:
+    return convert(value, datetime) if type(value) is date else value
 
 
 def _literal(text: str | None) -> str:

@@ -84,6 +84,7 @@ class Projection(Sink[Effect]):
 
     def __init__(self, config: ProjectionConfig | None = None) -> None:
         super().__init__(self.config_type() if config is None else config)
+        self._is_configured = bool(self.config.database)
         if self.config.database.startswith(POSTGRES):
             # Later, the slow import would delay the signs of life of the active instance.
             import_module("asyncpg")

@@ -114,15 +114,18 @@ def normal_effects(effects: Sequence[Effect]) -> bytes:
     """Return what the statements of one message do. Checkpoints keep digests of it, so its format must not change.
 
     It does not depend on spaces, comments, the case of words, the numbers of parameters, or the order of statements
-    on different tables.
+    on different tables. Nor on the order of the arguments of one statement: each process has its own order of a set.
     """
     if len(effects) > 1 and all(statement.table for statement, _ in effects):
         effects = sorted(effects, key=lambda one: one[0].table or "")
-    parts: list[object] = []
+    texts, calls = [], []
     for statement, arguments in effects:
         text, order = _normal_form(statement.sql)
-        parts += text, [arguments[index] for index in order]
-    return ascii(parts).encode()
+        calls.append(
+            f"{texts.index(text) if text in texts else len(texts)}{[arguments[index] for index in order]!a}"
+        )
+        texts.append(text)
+    return f"{texts!a}{sorted(calls)}".encode()
 
 
 @lru_cache(maxsize=1024)

@@ -76,8 +76,7 @@ _CONVERSIONS: Final[Mapping[tuple[type, type], Callable[[Any], object]]] = {
     (str, date): date.fromisoformat,
     (str, datetime): lambda value: argument(datetime.fromisoformat(value)),
     (datetime, date): datetime.date,
-    # Midnight of this host, which is also what asyncpg takes.
-    (date, datetime): lambda value: datetime.combine(value, time()).astimezone(UTC),
+    (date, datetime): lambda value: datetime.combine(value, time(), UTC),
 }
 
 

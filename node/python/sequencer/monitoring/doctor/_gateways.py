@@ -29,7 +29,9 @@ def judge_gateways(seen: Observations) -> Iterator[Finding]:
     if running := [one.name for one, state in states.items() if state == "up"]:
         yield Finding(Verdict.OK, "gateways_run", f"These gateways run: {listed(running)}.")
     for one, state in states.items():
-        start = Step("Look at the log of its process, and start it again if it has ended or hangs.")
+        start = Step(
+            "Look at the log of its process: it may still catch up. Start it again if it has ended or hangs."
+        )
         forget = Step(
             "If you have removed the gateway for good, run {command}.", "schema forget", (one.name,)
         )

@@ -96,8 +96,10 @@ class Expressions(ABC):
             direction = key.pop() if key[-1:] in (["asc"], ["desc"]) else ""
             if not nulls and not self.types.is_native:
                 nulls = "nulls first" if direction == "desc" else "nulls last"
-            text = result_number(key, results) or self.key(key).compared
-            keys.append(f"{text} {direction} {nulls}")
+            number = result_number(key, results)
+            term = Term(str(number), results[number - 1][1]) if number else self.key(key)
+            self.types.note_locale("order by", term)
+            keys.append(f"{number or term.compared} {direction} {nulls}")
         return f" ORDER BY {', '.join(keys)}" if keys else ""
 
     def expression(self, items: Items, above: int = 0) -> Term:
@@ -127,9 +129,11 @@ class Expressions(ABC):
         if word.endswith("in"):
             return self._membership(left, word, pop(items))
         if word == "collate":
+            left, name = types.closed(left), written([pop(items)])
+            if name == '"C"' and left.kind in (str, None):
+                return Term(f"({left.text} collate binary)", left.kind, is_bytewise=True)
             types.note_dialect(word)
-            left = types.closed(left)
-            return Term(f"({left.text} collate {written([pop(items)])})", left.kind)
+            return Term(f"({left.text} collate {name})", left.kind)
         right = self.expression(items, level)
         if level in (_OR, _AND):
             return Term(f" {word} ".join(types.expect(one, bool, word).text for one in (left, right)), bool)
@@ -140,6 +144,7 @@ class Expressions(ABC):
         if word.endswith("between"):
             pop(items, "and")
             terms = types.unify((left, right, self.expression(items, level)), word)
+            types.note_locale(word, terms[0])
             return Term(f"{terms[0].compared} {word} {terms[1].compared} and {terms[2].compared}", bool)
         if word.endswith("like"):
             terms = [left, right, *([self.expression(items, level)] if take(items, "escape") else [])]
@@ -157,6 +162,8 @@ class Expressions(ABC):
         if word in ("is", "is not"):
             self.types.note_dialect(word)
         left, right = self.types.unify((left, right), word)
+        if word in ("<", "<=", ">", ">="):
+            self.types.note_locale(word, left, right)
         return f"{left.compared} {_NULL_SAFE.get(word, word)} {right.compared}"
 
     def _membership(self, left: Term, word: str, members: Item) -> Term:

@@ -113,6 +113,7 @@ def aggregate(types: Typing, name: str, term: Term, distinct: str, condition: st
         types.note_dialect(name)
         return Term(over(name), None)
     if name in ("min", "max"):
+        types.note_locale(name, term)
         return Term(over(name), term.kind)
     if term.kind is int and types.widened_in(term):
         # With a wider parameter, PostgreSQL's sum would change from an integer to a decimal.
@@ -131,6 +132,7 @@ def shared(types: Typing, name: str, terms: Sequence[Term]) -> Term | None:
         case (("coalesce" | "ifnull" | "greatest" | "least"), [_, _, *_]):
             texts, result = choice(types, terms, name)
             if name in ("greatest", "least"):
+                types.note_locale(name, result, *terms)
                 name, texts = "sequencer_extreme", [repr(name), types.label(result.kind), *texts]
             return result._replace(text=f"{name}({', '.join(texts)})")
         case "iif", [test, _, _]:
@@ -147,7 +149,10 @@ def shared(types: Typing, name: str, terms: Sequence[Term]) -> Term | None:
             return _unary(types, name, term, terms[1:])
     if name in NUMERIC or _ON_TEXTS.get(name) == len(terms):
         kind = Decimal if name in NUMERIC else str
-        text = f"{name}({', '.join(types.expect(one, kind, name).text for one in terms)})"
+        terms = [types.expect(one, kind, name) for one in terms]
+        if name in ("lower", "upper"):
+            types.note_locale(name, *terms)
+        text = f"{name}({', '.join(one.text for one in terms)})"
         return Term(text, Int32 if name in ("numeric_cmp", "length") else kind)
     return None
 

@@ -43,6 +43,7 @@ class Term(NamedTuple):
         literal: Its value as text, if it is a literal.
         name: Its name as a column of a query.
         operators: Length of the chain of arithmetic, if its text is one.
+        is_bytewise: Whether it has `COLLATE "C"`, so that the locale of the server does not apply.
     """
 
     text: str
@@ -51,6 +52,7 @@ class Term(NamedTuple):
     literal: str | None = None
     name: str = ""
     operators: int = 0
+    is_bytewise: bool = False
 
     @property
     def compared(self) -> str:
@@ -93,6 +95,11 @@ class Typing:
     def note_dialect(self, word: str) -> None:
         """Note a word that the databases may treat differently."""
         self.dialect = self.dialect or word
+
+    def note_locale(self, word: str, *terms: Term) -> None:
+        """Note a word that orders closed terms, or changes their case. For texts, the locale of a server decides."""
+        if terms[0].kind is str and not any(one.is_bytewise for one in terms):
+            self.note_dialect(f'{word}, on a text without COLLATE "C"')
 
     def known(self, kind: Kind) -> Kind:
         """Return a kind, or None if SQLite's own rules apply to it."""
