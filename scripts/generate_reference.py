@@ -43,6 +43,7 @@ node = 1
 data = "a3b1a1de-1c7e-4f0a-9f67-0a4f6c1b2d01"
 directory = "/var/lib/sequencer"
 listen = "10.0.0.1:7400"
+admin = "10.0.0.1:7401"
 insecure = true                 # otherwise, [[credentials]] are required
 
 [[founders]]
@@ -68,8 +69,9 @@ address = "10.0.0.3:7400"
 
 Start a new node once with `--init`, which creates its log, and afterwards without it. A node that has lost its data
 needs a new id and a new `data`, because the cluster still relies on the lost messages. So `--init` waits until the
-admin endpoint of a peer answers, and refuses if a peer knows that the node has run. It cannot tell if all peers have
-lost their data too, or if their admin endpoints are closed to other hosts.
+admin endpoints of the peers answer, and refuses if a peer knows that the node has run. If no peer has a log either, it
+refuses if one of its stores has log of this cluster. Without `--store`, the archiver finds that, and closes the
+cluster.
 """
 
 CONFIG_TAIL = """\

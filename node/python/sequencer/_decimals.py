@@ -7,6 +7,7 @@ A decimal from a client has narrower bounds, so that the sum of 100,000 of the l
 """
 
 import dataclasses
+import re
 from collections.abc import Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from decimal import Decimal, localcontext
@@ -20,6 +21,10 @@ AMOUNT_PLACES_MAX: Final = 18
 """Decimal places in a client's message: those of common tokens, and of the columns of an export."""
 AMOUNT_WHOLE_DIGITS_MAX: Final = 15
 """Digits before the point in a client's message."""
+_ODD_NUMBER: Final = re.compile(
+    rb"[0-9]{%d}|[0-9][Ee][+-]|NaN|Infinity" % (min(AMOUNT_WHOLE_DIGITS_MAX, AMOUNT_PLACES_MAX) + 1)
+)
+"""A decimal is text in a payload. This search is much faster than one through the fields."""
 
 
 def exact_decimals(is_exact: bool = True) -> AbstractContextManager[object]:
@@ -73,6 +78,11 @@ def describe_unfit_amount(value: object, where: str = "") -> str:
                 'round it with `quantize`, as in `amount.quantize(Decimal("0.01"))`'
             )
     return ""
+
+
+def describe_unfit_payload(message: msgspec.Struct, payload: bytes) -> str:
+    """As `describe_unfit_amount`, but fast for a message whose encoding has no odd number."""
+    return describe_unfit_amount(message) if _ODD_NUMBER.search(payload) else ""
 
 
 def _decimals_in(value: object, where: str) -> Iterator[tuple[str, Decimal]]:

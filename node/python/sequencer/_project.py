@@ -4,10 +4,10 @@
 of the project's code. A misspelt table or field would drop a service or a setting unnoticed, so it is refused.
 """
 
+import os
 import re
 import sys
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
@@ -192,8 +192,7 @@ def read_project(directory: Path = Path()) -> Project:
     _check_fields(top, {*_FIELDS, "http", "types", "cluster"})
     top.read("types", list[str], [""])
     tables = {kind: _tables(top, kind) for kind in _FIELDS}
-    # A table in `services` that has the fields of a gateway is one.
-    moved = [one for one in tables["services"] if "configFile" in one.table or "network" in one.table]
+    moved = list(filter(_is_gateway, tables["services"]))
     project = Project(
         services=tuple(_service(one) for one in tables["services"] if one not in moved),
         gateways=(*map(gateway_in_services, moved), *(_edge(one, "gateways") for one in tables["gateways"])),
@@ -278,16 +277,19 @@ def names_that_start_with(service: str, code: Iterable[Path] = ()) -> tuple[tupl
     """Return the services and the readers that start with a service: its field `startsWith`, or else the whole list.
 
     The list is that of the current directory, or else of the project around the files of its `code`. A service outside
-    these lists starts alone. As for `service_with`, a list may be invalid.
+    these lists starts alone. Only the names count, so a mistake in another table drops no output.
+
+    Raises:
+        ConfigError: The names cannot be read.
     """
     for directory in filter(None, (Path(), *(project_root(one.absolute().parent) for one in code))):
-        with suppress(ConfigError):
-            project = read_project(directory)
-            entry = project.service(service)
+        top = _top(directory) if os.access(directory / PROJECT_FILE, os.R_OK) else None
+        services = [one for one in _tables(top, "services") if not _is_gateway(one)] if top else []
+        if top and (entry := next((one for one in services if one.name == service), None)):
             break
     else:
         return (), ()
-    listed = {"services": project.services, "readers": project.readers}
+    listed = {"services": services, "readers": _tables(top, "readers")}
     whole = {kind: tuple(one.name for one in entries) for kind, entries in listed.items()}
     names = entry.read("startsWith", dict[Literal["services", "readers"], tuple[str, ...]], whole)
     return names.get("services", ()), names.get("readers", ())
@@ -341,6 +343,11 @@ def _top(directory: Path) -> Entry:
     tool = tree.get("tool")
     tools = Entry(name="", path="tool", table=tool if isinstance(tool, dict) else {})
     return Entry(name="", path="tool.sequencer", table=tools.read("sequencer", dict[str, Any], {}))
+
+
+def _is_gateway(entry: Entry) -> bool:
+    """A table in `services` that has the fields of a gateway is one."""
+    return "configFile" in entry.table or "network" in entry.table
 
 
 def _tables(top: Entry, kind: str) -> list[Entry]:

@@ -4,6 +4,7 @@ import json
 import shutil
 
 import pytest
+from sequencer.cli.exits import ExitCode
 from sequencer.environment import SYSTEM
 from sequencer.errors import UnavailableError
 from support.processes.dev_cluster import wait_for
@@ -50,3 +51,44 @@ def test_founders_wait_for_each_other_and_create_no_second_log_after_the_loss_of
             wait_for(lambda: process.poll() is not None or has_log(site, one), "a decision")  # noqa: B023
             assert (process.poll(), has_log(site, one)) == (1, False)
             assert "One disk" in (tmp_path / f"node-{one}.log").read_text()
+
+
+def test_a_founder_that_cannot_ask_its_peers_creates_no_log(tmp_path):
+    with Site(tmp_path) as site:
+        site.configure_cluster(3)
+        config = site.host("node-1") / "node.toml"
+        for peer in (2, 3):
+            config.write_text(config.read_text().replace(f'"{site.members[peer].admin}"', '""'))
+        done = site.run(START, "node-1")
+        assert (done.returncode, "member 2" in done.stdout, has_log(site, 1)) == (
+            ExitCode.CONFIGURATION,
+            True,
+            False,
+        )
+
+
+def test_a_cluster_does_not_begin_empty_if_only_its_store_has_its_log(tmp_path):
+    with Site(tmp_path) as site:
+        site.found(1)
+        site.start_programs(("archiver", "replica"))
+        site.wait_until_stored(site.deposit(30))
+        site.stop("replica", "archiver", "node-1")
+        shutil.rmtree(site.host("node-1") / "data")
+        done = site.run(START, "node-1")
+        assert (done.returncode, "The whole cluster" in done.stdout, has_log(site, 1)) == (1, True, False)
+
+        # A node without the store begins, until the archiver closes it.
+        site.start("node-1", f"env -u SEQUENCER_STORE {START}")
+        site.wait_for_leader()
+        site.start_program("archiver")
+        wait_for(lambda: site.admin.leader().retention.is_replaced or None, "the closing")
+        site.stop("archiver", "node-1")
+        old = site.cluster
+        site.configure_cluster(1)
+        site.start_members(
+            f"{START} --restore latest --restore-cluster {old} --replace --assume-dead --wait 0"
+        )
+        site.wait_for_leader()
+        shutil.rmtree(site.host("replica"))
+        site.start_programs(("replica",))
+        assert site.balance(0)[0] == 30

@@ -103,15 +103,15 @@ def test_a_site_that_returns_right_behind_its_replacement_does_not_act(site):
     assert (refusal(site), query_refusal(site), consents(site)) == ("replaced", "replaced", [])
 
 
-def test_a_replica_fences_a_site_that_runs_on_without_its_archiver(site):
-    come_back(site, 0)
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_replica_fences_a_site_that_runs_on_without_its_archiver(site, is_restored):
+    site.restore(*STORES, **DEAD) if is_restored else come_back(site, 0)
     stores = [ObjectStore(site.url(one), environment=site.cluster.environment) for one in STORES]
     with contextlib.ExitStack() as stack:
         start_replica(site.cluster, stack, site.directory, FreeTill, stores=tuple(map(site.url, STORES)))
         site.cluster.run(SILENCE_S)
         site.cluster.requester.publish(b"message")
-        restore_cluster(stores, cluster=str(uuid4()), is_replacement=True, assume_dead=True, wait_s=0)
-        site.cluster.run(SILENCE_S)
+        restore_cluster(stores, cluster=str(uuid4()), source=site.uuid, **DEAD)
         assert (refusal(site), query_refusal(site)) == ("site_fenced", "site_fenced")
 
 

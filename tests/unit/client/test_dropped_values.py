@@ -4,11 +4,13 @@ Real: the node, replicas, client and gateway, on a stepped cluster. Checked: the
 """
 
 import asyncio
+import enum
 from decimal import Decimal
 
 import msgspec
 import pytest
 from msgspec import Struct, defstruct
+from sequencer import Request
 from sequencer._problems import problem_of
 from sequencer.catalogue.contract import lost_fields
 from sequencer.catalogue.dropped_values import DroppedValues
@@ -56,6 +58,7 @@ def later(name, field, version=1):
     return message(schema=401, version=version)(struct)
 
 
+Currency = enum.StrEnum("Currency", {"EUR": "EUR", "JPY": "JPY"})
 Renamed, Versioned = later("Renamed", ("ccy", str, "EUR")), later("Versioned", ("ccy", str, "EUR"), 2)
 InDollars = later("InDollars", ("currency", str, "USD"))
 
@@ -97,6 +100,10 @@ LINE = thing(CENTS, EUR)
         (thing(CENTS, CCY)(1, "JPY"), [LINE], "ccy"),
         (thing(CENTS, CCY)(1), [LINE], None),
         (thing(CENTS, ("ccy", str, "JPY"))(1), [LINE], "ccy"),
+        (thing(CENTS, ("ccy", Currency, Currency.JPY))(1), [LINE], "ccy"),
+        (thing(CENTS, ("ccy", Currency, Currency.EUR))(1), [LINE], None),
+        (thing(CENTS, ("charge", int, 0))(1), [thing(CENTS, ("fee", float, 2.5))], "charge"),
+        (thing(CENTS, ("charge", int, 0))(1), [LINE], None),
         (thing(CENTS, ("note", str, ""))(1), [LINE], None),
         (thing(CENTS, ("ccy", str))(1, "EUR"), [LINE], "ccy"),
         (thing(CENTS, CCY, array_like=True)(1, "JPY"), [thing(CENTS, EUR, array_like=True)], "ccy"),
@@ -317,3 +324,17 @@ def test_a_gateway_refuses_the_value_until_a_service_reads_it(scene, monkeypatch
     scene.start(CurrencyTill, 2)
     scene.run(lambda: host.publish(Deposit(9, "JPY")))
     assert scene.currencies == ["EUR", "JPY"]
+
+
+@message(schema=409)
+class Fee(Struct, frozen=True):
+    request: Request
+    amount: Decimal
+
+
+@pytest.mark.parametrize("amount", [Decimal(1) / 3, Decimal("NaN")])
+def test_a_keyed_call_with_a_decimal_that_no_service_takes_is_not_sent(scene, amount):
+    scene.start()
+    session = scene.run(lambda: scene.client.open_session("desk"))
+    with pytest.raises(RejectedError, match=r"Fee\.amount"):
+        scene.run(lambda: session.call("till", Fee(Request("key"), amount), answer=Fee))

@@ -277,3 +277,14 @@ def test_probes_fail_if_clients_cannot_reach_the_port(
                 server.server_close()
 
     asyncio.run(story())
+
+
+def test_a_gateway_reports_that_it_runs_only_once_it_has_caught_up() -> None:
+    async def story() -> None:
+        gateway, client = Counter(), cast(Client, LogClient(words(0)))
+        host = GatewayHost(SETTINGS, gateway, GatewaySnapshots(SETTINGS, gateway, None), client)
+        assert host._trouble() is None
+        host.member.state = GatewayState.WARM
+        assert host._trouble() == (None, "")
+
+    asyncio.run(story())

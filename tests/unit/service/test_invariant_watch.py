@@ -1,10 +1,12 @@
 """When an active replica checks its invariants, and which position it names as the last good one."""
 
 import itertools
+import threading
 from types import SimpleNamespace
 
 import pytest
 from sequencer._records._switch_records import InvariantsChecked
+from sequencer.environment import SYSTEM
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.service import _invariant_watch
 from sequencer.service._invariant_watch import InvariantWatch
@@ -45,6 +47,18 @@ def test_only_the_cpu_time_of_a_copy_delays_the_next_check(bank, monkeypatch, co
     watch._check(0.0)
     watch._finish(CopyOutcome(position=1, result="[]"), 1.0)
     assert watch._due_s == pytest.approx(1 + rest_s)
+
+
+def test_a_check_that_does_not_end_counts_as_failed(bank, monkeypatch):
+    host, _ = bank.start_version(Small, 1)
+    monkeypatch.setattr(_invariant_watch, "Request", lambda *_: None)
+    monkeypatch.setattr(type(host.kernel), "violations", lambda _: threading.Event().wait(60))
+    watch = InvariantWatch(None, host.settings, host.invariants._follower, SYSTEM)
+    try:
+        found = [watch.turn(now_s, may_check=True) or watch.is_failing for now_s in (0.0, 10.0, 40.0)]
+    finally:
+        watch.close()
+    assert found == [False, False, True]
 
 
 def test_a_version_that_returns_names_no_position_of_its_former_epoch(bank):

@@ -102,6 +102,8 @@ def test_the_names_are_those_of_the_list_unless_a_table_has_its_own(tmp_path, mo
     monkeypatch.chdir(tmp_path)
     (tmp_path / "pyproject.toml").write_text(LIST.replace('{services = ["audit"]}', "{}"))
     assert names_that_start_with("books") == ((), ())
+    (tmp_path / "pyproject.toml").write_text(LIST.replace('entrypoints = ["shop:Books"]', 'entrypoint = "x"'))
+    assert names_that_start_with("till") == (("till", "books", "audit"), ("hooks",))
     with pytest.raises(ConfigError) as raised:
         names_that_start_with("audit")
     assert raised.value.path == "tool.sequencer.services.audit"

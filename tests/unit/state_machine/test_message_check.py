@@ -1,6 +1,7 @@
 """Typed messages are checked at every depth before they are published, and valid ones keep their bytes."""
 
 import dataclasses
+from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Annotated, Any, TypedDict
 
@@ -123,3 +124,16 @@ def test_no_value_of_json_is_dropped(text):
         from_json(Order, text)
     found = from_json(Order, '{"legs": [{"symbol": "A", "priceLimit": 2}], "price": 0.10000000000000000001}')
     assert found == Order((Leg("A", 2),), price=Decimal("0.10000000000000000001"))
+
+
+@message(schema=819)
+class Plan(msgspec.Struct, frozen=True):
+    due: dict[str, list[datetime]] = {}
+    local: Annotated[datetime, msgspec.Meta(tz=False)] | None = None
+
+
+def test_a_time_needs_a_zone_unless_its_field_is_local():
+    local = datetime.fromisoformat("2030-01-01T00:00")
+    assert encode_message(Plan({"a": [local.replace(tzinfo=UTC)]}, local))
+    with pytest.raises(RejectedError, match="`due` needs a time zone"):
+        encode_message(Plan({"a": [local]}))

@@ -33,7 +33,7 @@ from sequencer.archiving._state_search import StateSearch
 from sequencer.archiving._unstored import Unstored
 from sequencer.archiving._upkeep import Upkeep
 from sequencer.backup import LogArchive, LogPiece, Span, branch_off, newest_parts, read_origin, store_name
-from sequencer.backup._branches import LostRun
+from sequencer.backup._branches import FoundedAgainError, LostRun
 from sequencer.client._blocking_feed import BlockingFeed
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import (
@@ -80,6 +80,7 @@ class Archiver:
         share: Whether the shared hold stands for the store.
         position: The store has the log up to here.
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
+        is_founded_again: Whether the nodes have none of the stored log, but another one.
         opened_at: Position behind the newest frame that it has read and that has opened a closed cluster; otherwise 0.
         suspects: Spans of the stored log in which the archiver has noticed a gap or damage, for somebody to repair.
         lost_run: Any thread may name lost log before a gap here, which the archiver then moves to a branch.
@@ -144,6 +145,7 @@ class Archiver:
         self.upkeep = upkeep
         self.position = Position(0)
         self.commit = self.opened_at = Position(0)
+        self.is_founded_again = False
         self.refusal: SequencerError | None = None
         self.lost_run: LostRun | None = None
 
@@ -421,6 +423,9 @@ class Archiver:
         commit = self._nodes.commit()
         try:
             branch = branch_off(self.archive, self.position, self._nodes.read, commit)
+        except FoundedAgainError:
+            self.is_founded_again = True
+            raise
         except NotAuthorizedError as error:
             raise StorageError(
                 f"{error} The cluster has lost log that this store has, which must be moved to a branch. Allow "

@@ -160,7 +160,9 @@ class ArchiverProcess:
         self._reports.turn(
             position,
             _TURN_S,
-            replaced_by=replacement,
+            # The stored history replaces one that has begun on new disks.
+            replaced_by=replacement
+            or next((one.store for one in self.archivers if one.is_founded_again), None),
             stores=self._menders,
             is_unfenced=self._fence.is_unfenced,
         )

@@ -13,6 +13,7 @@ Invariants:
    services would compute their state from the frames that replace the lost ones.
 4. A move and a restore may overlap. Each writes first, and then looks for the other: the move for origins, and the
    restore for a branch. So at least one of them redirects the origin.
+5. The whole log is never moved: nodes that lack all of it have begun on new disks.
 """
 
 import logging
@@ -31,6 +32,7 @@ from sequencer.backup._log_parts import LogPart
 from sequencer.backup._origin import (
     Origin,
     create_origin,
+    read_origin,
     readable_origins,
     redirect_origin,
     redirect_origins,
@@ -45,6 +47,10 @@ from sequencer.types import Position, Term
 
 _LOG = logging.getLogger(__name__)
 _FIRST_WINDOW_BYTES: Final = 1 << 16
+
+
+class FoundedAgainError(StorageError):
+    """The nodes and the store share no frame of the cluster, so the store has its only history."""
 
 
 class _Fork(NamedTuple):
@@ -87,6 +93,12 @@ def branch_off(
     if (fork := _find_fork(archive, end, nodes, commit)) is None:
         return None
     store, cluster, position = archive.store, archive.cluster, fork.position
+    if position <= (own.start if (own := read_origin(store, cluster)) else 0):
+        raise FoundedAgainError(
+            f"The nodes have begun cluster {cluster} again, with another log than {store.location} has, as after "
+            '--init on new disks. To keep the stored log, stop the nodes, and follow "The whole cluster" in '
+            "docs/guides/disasters.md. For an empty log, give the cluster a new UUID."
+        )
     name = str(uuid5(UUID(cluster), f"{fork.frame.at}-{fork.frame.timestamp_ns}"))
     branch = LogArchive(store, cluster=name)
     oldest = min(fork.lost)

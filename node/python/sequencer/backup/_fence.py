@@ -22,7 +22,7 @@ from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import fitting_text
 from sequencer.backup._family import is_among
 from sequencer.backup._origin import read_origin
-from sequencer.backup._replacement import finished_replacement, holder_of
+from sequencer.backup._replacement import holder_of, replacement_of
 from sequencer.backup._store_names import store_name
 from sequencer.errors import ConfigError, CorruptionError, SequencerError
 from sequencer.object_store import ObjectStore
@@ -94,10 +94,12 @@ def fence_report(
 
 
 def fence_if_replaced(facts: FenceFacts, stores: Sequence[ObjectStore], cluster: str) -> bytes | None:
-    """Return the body that fences an open cluster, if a store with a hold names a finished replacement. This blocks."""
+    """Return the body that fences an open cluster, if one of its stores names a replacement. This blocks."""
     for store in stores:
         with suppress(SequencerError):
-            if is_among(store, (one.store for one in facts.stores)) and finished_replacement(store, cluster):
+            # A restored cluster has no holds until its archiver has run.
+            is_own = not facts.stores or is_among(store, (one.store for one in facts.stores))
+            if is_own and replacement_of(store, cluster):
                 return encode_record("fenced")[2]
     return None
 

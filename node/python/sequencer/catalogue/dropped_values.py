@@ -9,6 +9,7 @@ reaches at least one reader unchanged, in the field of its name.
 import enum
 from collections.abc import Sequence
 from functools import lru_cache
+from numbers import Number
 from typing import Any, Final
 
 import msgspec
@@ -103,8 +104,11 @@ def _items(container: list[Any] | tuple[Any, ...] | dict[Any, Any]) -> Sequence[
 
 
 def _may_be_renamed(default: object, record: Struct, read: Sequence[Struct]) -> bool:
-    """Return whether a reader fills a field that the sender lacks with another value of the type of this default."""
-    if not default:
+    """Return whether a reader fills a field that the sender lacks with another value than this default.
+
+    An empty default is no value. 0 is one, but only in place of a number.
+    """
+    if not (default or isinstance(default, Number)):
         return False
     sent = {field.encode_name for field in _fields(type(record)).values()}
     filled = (
@@ -113,7 +117,11 @@ def _may_be_renamed(default: object, record: Struct, read: Sequence[Struct]) -> 
         for field in _fields(type(one)).values()
         if field.encode_name not in sent
     )
-    return any(type(one) is type(default) and one != default for one in filled)
+    return any((default or isinstance(one, Number)) and _plain(one) != _plain(default) for one in filled)
+
+
+def _plain(value: object) -> object:
+    return value.value if isinstance(value, enum.Enum) else value
 
 
 def _is_default(field: FieldInfo, value: object) -> bool:
@@ -123,7 +131,7 @@ def _is_default(field: FieldInfo, value: object) -> bool:
 
 def _is_kept(value: object, read: object) -> bool:
     """Return whether a reader has a single value. It may convert the type, such as a text to a date."""
-    value, read = (one.value if isinstance(one, enum.Enum) else one for one in (value, read))
+    value, read = _plain(value), _plain(read)
     if value is msgspec.UNSET or value != value:  # NaN
         return True
     is_comparable = type(value) is type(read) or None in (value, read) or type(read) is float

@@ -79,7 +79,8 @@ def node(
         typer.Option(
             "--store",
             metavar="URL",
-            help="Object store from which --restore or --secondary-of reads; may be repeated.",
+            help="Object store from which --restore or --secondary-of reads, and in which --init looks for earlier "
+            "log; may be repeated.",
             envvar="SEQUENCER_STORE",
         ),
     ] = None,
@@ -163,7 +164,7 @@ def node(
             )
         elif init and (restore is None or not is_founder):
             if not is_initialised(settings):
-                require_new_member(settings, describe)
+                require_new_member(settings, describe, stores or ())
             init_node(settings)
 
     try:

@@ -17,7 +17,7 @@ from sequencer.admin._waiting import wait_for
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.environment import SYSTEM
 from sequencer.errors import ConfigError, FailedError, RetryableError, UnavailableError
 from sequencer.node.status import MemberRole
@@ -41,6 +41,9 @@ def cluster(
     Example: sequencer wait cluster
     """
     _wait("The cluster", _cluster_lacks, options, output, timeout)
+    # Scripts start the archiver only after this command, so it must not wait for the end of a fence.
+    if (retention := options.admin().leader().retention).fence is not None:
+        print_note(retention.fenced().text)
 
 
 @app.command(epilog=EPILOG)

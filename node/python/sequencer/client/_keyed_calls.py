@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
 
+from sequencer._decimals import describe_unfit_payload
 from sequencer.client._calls import Route, Where
 from sequencer.client.messages import decode_answer
 from sequencer.errors import RejectedError, SequencerError
@@ -61,7 +62,10 @@ async def await_reply(
         As `Session.call`.
     """
     route, began_s = _route_of(service, type(message)), asyncio.get_running_loop().time()
-    found = await session._exchange(route, route.encode(message), None, timeout_s)
+    if why := describe_unfit_payload(message, payload := route.encode(message)):
+        # The service would send only a notice, which cannot speak for an earlier attempt.
+        raise RejectedError(f"{type(message).__qualname__} was not sent: {why}.", kind="invalid_message")
+    found = await session._exchange(route, payload, None, timeout_s)
     reply, position = cast("tuple[Reply, Position]", found)
     if reply.state == "in_progress" and session._late_replies is not None:
         try:

@@ -81,7 +81,7 @@ class FenceWatch:
         if (looking := self._looking) is not None and looking.done():
             self._looking = None
             if (body := looking.result()) is not None:
-                _LOG.warning("a store says that another cluster has replaced this one, so it is fenced")
+                _LOG.warning("a store says that another cluster replaces this one, so it is fenced")
                 self._send(body, lambda _: None)
         if (reading := self._reading) is not None:
             if reading.done():
@@ -102,7 +102,7 @@ class FenceWatch:
             self._pause.reset()
             self._told = ""
             self._ask_in(self._every_s)
-            if self._looker and self._looking is None and facts.stores and facts.is_open:
+            if self._looker and self._looking is None and facts.is_open:
                 self._looking = self._looker().submit(fence_if_replaced, facts, self._stores, self._cluster)
         else:
             self._reading = self._executor().submit(fence_report, facts, self._stores, self._cluster)

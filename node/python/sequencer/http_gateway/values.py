@@ -8,8 +8,7 @@ refuses.
 import dataclasses
 import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
@@ -20,6 +19,7 @@ from sequencer._decimals import describe_unfit_amount
 from sequencer.http_gateway.refusals import Refusal, invalid
 from sequencer.state_machine.message_check import check_nothing_ignored
 from sequencer.state_machine.requests import Request, request_field
+from sequencer.state_machine.time_zones import check_zones, types_in
 
 _INTEGER: Final = re.compile(r"-?(0|[1-9][0-9]{0,19})")
 _NUMBER: Final = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?([eE][-+]?[0-9]{1,3})?")
@@ -81,12 +81,8 @@ class Inputs:
             raise UnfitError(f"each parameter of its path must be another field that callers write: {known}")
         self._anchored: dict[str, list[str]] = {}
         """By field: the patterns that end in `$`, which Python alone lets match in front of a last line break."""
-        self._local: set[str] = set()
-        """The fields whose type asks for a time without a zone."""
         for one in given:
-            inner = list(_types_in(kinds[one.name], set()))
-            if any(isinstance(it, inspect.DateTimeType) and it.tz is False for it in inner):
-                self._local.add(one.name)
+            inner = list(types_in(kinds[one.name], set()))
             patterns = (it.pattern or "" for it in inner if isinstance(it, inspect.StrType))
             self._anchored[one.name] = [it for it in patterns if it.endswith("$") and not it.endswith("\\$")]
             if any(getattr(it, "cls", None) is Request for it in inner):
@@ -122,14 +118,15 @@ class Inputs:
             check_nothing_ignored(given, found)
             values = msgspec.structs.asdict(found)
             for name, value in values.items():
-                _check_value(value, name, self._anchored[name], may_be_local=name in self._local)
+                _check_value(value, name, self._anchored[name])
             if self.request:
                 values[self.request] = request
             if self._owner:
                 values[self._owner] = self._as_owner(request.caller)
-            return self.message(**values)
+            check_zones(command := self.message(**values))
         except (ValueError, TypeError, ArithmeticError) as error:
             raise invalid(f"{str(error).rstrip('.')}.") from error
+        return command
 
     def _as_owner(self, caller: str) -> str:
         try:
@@ -186,16 +183,6 @@ def _fields_in(kind: object) -> tuple[inspect.Field, ...]:
 def _members(kind: inspect.Type | None) -> list[inspect.Type | None]:
     found = plain(kind)
     return list(map(plain, found.types)) if isinstance(found, inspect.UnionType) else [found]
-
-
-def _types_in(kind: inspect.Type, seen: set[int]) -> Iterator[inspect.Type]:
-    if id(kind) not in seen:
-        seen.add(id(kind))
-        yield kind
-        single = (getattr(kind, name, None) for name in ("type", "item_type", "key_type", "value_type"))
-        several = (*getattr(kind, "types", ()), *getattr(kind, "item_types", ()))
-        for one in (*filter(None, single), *several, *(field.type for field in _fields_in(kind))):
-            yield from _types_in(one, seen)
 
 
 def _takes(member: inspect.Type | None, cls: type) -> bool:
@@ -256,7 +243,7 @@ def _is_deeper(value: object, levels: int) -> bool:
     )
 
 
-def _check_value(value: object, name: str, anchored: Sequence[str], *, may_be_local: bool) -> None:
+def _check_value(value: object, name: str, anchored: Sequence[str]) -> None:
     inner: Any = ()
     if isinstance(value, str):
         if "\0" in value:
@@ -274,9 +261,6 @@ def _check_value(value: object, name: str, anchored: Sequence[str], *, may_be_lo
     elif isinstance(value, Decimal):
         if why := describe_unfit_amount(value, f"`{name}`"):
             raise ValueError(why)
-    elif isinstance(value, datetime):
-        if value.tzinfo is None and not may_be_local:
-            raise ValueError(f"`{name}` needs a time zone, as in 2027-01-05T10:00:00Z")
     elif isinstance(value, Struct):
         inner = msgspec.structs.astuple(value)
     elif isinstance(value, dict):
@@ -286,4 +270,4 @@ def _check_value(value: object, name: str, anchored: Sequence[str], *, may_be_lo
     elif dataclasses.is_dataclass(value):
         inner = [getattr(value, field.name) for field in dataclasses.fields(value)]
     for one in inner:
-        _check_value(one, name, anchored, may_be_local=may_be_local)
+        _check_value(one, name, anchored)

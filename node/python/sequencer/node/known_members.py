@@ -4,13 +4,13 @@ It would vote as if it had acknowledged nothing. Its own disk cannot tell it fro
 list of members has both. So each node notes the members that have connected to it, and names them in `/readyz`.
 
 Invariant: a node creates a log only if no peer that answers knows its data. A founder waits for all other founders,
-since a silent one may have the only log that is left. A later member waits for any peer. A node that knows no admin
-endpoint of a peer has nobody to ask.
+since a silent one may have the only log that is left. A later member waits for any peer. If no peer has a log, the
+stores must have none either.
 """
 
 import hashlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -22,7 +22,7 @@ from sequencer._problems import Problem
 from sequencer._system._file_replacement import replace_file
 from sequencer._system._tls import MEMBERS
 from sequencer.environment import SYSTEM, Environment
-from sequencer.errors import CertificateRefusedError, NotFormattedError, UnavailableError
+from sequencer.errors import CertificateRefusedError, ConfigError, NotFormattedError, UnavailableError
 from sequencer.node.admin_bodies import Readiness
 from sequencer.node.config import NodeConfig
 from sequencer.node.peer_endpoints import admin_endpoint_of, cluster_digest
@@ -58,7 +58,10 @@ class KnownMembers:
 
 
 def require_new_member(
-    config: NodeConfig, describe: Callable[[Problem], None], environment: Environment = SYSTEM
+    config: NodeConfig,
+    describe: Callable[[Problem], None],
+    stores: Sequence[str] = (),
+    environment: Environment = SYSTEM,
 ) -> None:
     """Wait until the peers say that this member has never run. Peers answer before they have a log themselves.
 
@@ -66,19 +69,39 @@ def require_new_member(
         describe: Called with the reason of a wait, for probes.
 
     Raises:
-        NotFormattedError: A peer knows the member.
+        NotFormattedError: A peer knows the member, or only a store has log of the cluster.
+        ConfigError: The admin endpoint of a peer that must answer is unknown.
+        UnavailableError, NotAuthorizedError: A store does not answer.
     """
     peers = {one.id: at for one in config.peers if (at := admin_endpoint_of(config, one.id, one.address))}
     founders = {one.id for one in config.founders}
+    others = {one.id for one in config.peers} - {config.node}
+    if (
+        unknown := (founders & others) - peers.keys()
+        if config.node in founders
+        else set()
+        if peers
+        else others
+    ):
+        raise ConfigError(
+            f"With --init, this node first asks member {min(unknown)} whether it has run before, but does not know its "
+            "admin endpoint. Let `admin` listen where the other members reach it. If the members differ in their "
+            "ports, also set `admin` in each table of `peers`.",
+            path="peers",
+        )
+    # The stores come first: once the peers have answered, they may found the cluster without this node.
+    stored = _store_with_log(config, stores, environment) if stores else None
     silent, is_told = set(peers), False
     while peers:
         answers = {peer: _ask(config, at, environment) for peer, at in peers.items()}
         for peer, answer in answers.items():
             if isinstance(answer, Readiness) and _digest(config.cluster, config.data) in answer.known_members:
                 raise _lost(config, peer)
+            if isinstance(answer, Readiness) and answer.cluster_digest:
+                stored = None
         silent -= {peer for peer, one in answers.items() if isinstance(one, Readiness)}
         if silent.isdisjoint(founders) if config.node in founders else len(silent) < len(peers):
-            return
+            break
         if not is_told:
             is_told, text = (
                 True,
@@ -87,6 +110,23 @@ def require_new_member(
             describe(Problem("opening_log", text))
             _LOG.info(text, extra={"facts": {"why": " ".join(str(answers[peer]) for peer in silent)}})
         environment.clock.sleep(_RETRY_S)
+    if stored is not None:
+        raise NotFormattedError(
+            f"{config.directory} contains no log, but {stored} has log of cluster {config.cluster}. A new log would "
+            'forget it. Check that the disks are mounted. If they are lost, follow "The whole cluster" in '
+            "docs/guides/disasters.md, which gives the cluster a new UUID."
+        )
+
+
+def _store_with_log(config: NodeConfig, urls: Sequence[str], environment: Environment) -> str | None:
+    # The libraries of the stores load slowly.
+    from sequencer.backup import LogArchive, store_name
+    from sequencer.object_store import ObjectStore
+
+    archives = (
+        LogArchive(ObjectStore(url, environment=environment), cluster=str(config.cluster)) for url in urls
+    )
+    return next((store_name(one.store) for one in archives if one.last_part() is not None), None)
 
 
 def _digest(cluster: UUID, data: UUID) -> str:
@@ -113,5 +153,5 @@ def _lost(config: NodeConfig, peer: int) -> NotFormattedError:
     return NotFormattedError(
         f"{config.directory} contains no log, but member {peer} knows that member {config.node} has run before. With a "
         "new log, it would vote as if it had acknowledged nothing. Check that its disk is mounted. If its data is "
-        'lost, follow "One disk" in docs/guides/disasters.md.'
+        'lost, follow "One disk" in docs/guides/disasters.md, or "Two disks" if a majority has lost its data.'
     )

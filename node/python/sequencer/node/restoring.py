@@ -78,5 +78,5 @@ def restore_founder(
     )
     for loss in describe_losses(origin):
         _LOG.warning("the restore leaves something out", extra={"facts": {"what": loss}})
-    require_new_member(config, describe, environment)
+    require_new_member(config, describe, stores, environment)
     init_restored_node(config, snapshot)

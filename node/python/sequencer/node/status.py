@@ -250,8 +250,8 @@ class Retention(Struct, frozen=True, kw_only=True):
         """Describe the fence, with the steps that end it."""
         names = [one.store for one in self.stores]
         text = (
-            "This cluster has stood still. It takes no messages and answers no queries until its stores confirm that "
-            f"no other site has taken over: {', '.join(names) or 'those of its restore'}."
+            "This cluster has stood still, or was replaced. It takes no messages and answers no queries until its "
+            f"stores confirm that no other site has taken over: {', '.join(names) or 'those of its restore'}."
         )
         steps = (
             Step("Make sure that its archiver runs, and can read these stores."),

@@ -33,6 +33,8 @@ _SMALL_PAUSE_S: Final = 0.015
 _AGAIN_S: Final = 1.0
 _FAILED_S: Final = 60.0
 """Rest after a copy that has ended early, for instance without memory."""
+_OVERDUE_S: Final = 30.0
+"""A check that runs this long goes on, but may never end."""
 
 
 class InvariantWatch:
@@ -67,7 +69,7 @@ class InvariantWatch:
 
     @property
     def is_failing(self) -> bool:
-        """Whether the last check of the active state has given no result."""
+        """Whether the last check of the active state has given no result, or is overdue."""
         kernel = self._follower.kernel
         return self._has_failed and kernel.is_in_charge and kernel.has_invariants
 
@@ -80,6 +82,11 @@ class InvariantWatch:
         if self._copies.is_running:
             for outcome in self._copies.turn():
                 self._finish(outcome, now_s)
+            if self._copies.is_running and now_s >= self._due_s + _OVERDUE_S and not self._has_failed:
+                self._has_failed = True
+                _LOG.warning(
+                    "the invariants could not be checked", extra={"facts": {"why": "they still run"}}
+                )
         elif may_check and now_s >= self._due_s:
             self._check(now_s)
         if may_check and self._result is not None:

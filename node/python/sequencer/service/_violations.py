@@ -27,9 +27,10 @@ class ViolationError(StoppedError):
             if report.held_at
             else "was not seen to hold in this epoch"
         )
+        which = "which" if len(report.names) == 1 or not report.held_at else "one of which"
         super().__init__(
             f"service {name} has halted at position {at}, because its state at position {report.position} violates "
-            f"{' and '.join(report.names)}, which {held}",
+            f"{' and '.join(report.names)}, {which} {held}",
             position=at,
         )
         self.violated = report.names

@@ -13,6 +13,7 @@ import msgspec
 
 from sequencer.errors import RejectedError
 from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine.time_zones import check_zones
 
 S = TypeVar("S", bound=msgspec.Struct)
 
@@ -34,6 +35,7 @@ def encode_checked(message: msgspec.Struct) -> bytes:
         # The cheap comparisons come first. Valid messages can fail them too, as with a list in place of a tuple.
         if decoded != message and _ENCODE(decoded) != payload:
             check_nothing_ignored(msgspec.msgpack.decode(payload), decoded)
+        check_zones(decoded)
     except _FAULTS as error:
         why = "it is nested too deeply" if isinstance(error, RecursionError) else error
         raise RejectedError(

@@ -5,7 +5,6 @@ The host limits each call in that thread. So a batch takes many short calls, and
 
 import functools
 import logging
-import re
 import time
 from collections import deque
 from collections.abc import Callable, Collection
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from sequencer._decimals import AMOUNT_PLACES_MAX, AMOUNT_WHOLE_DIGITS_MAX, describe_unfit_amount
+from sequencer._decimals import describe_unfit_payload
 from sequencer.connectors.kafka._marks import Mark, Run
 from sequencer.connectors.kafka._obstacles import Place, bad_record
 from sequencer.reader import StopReading
@@ -26,10 +25,6 @@ _LOG = logging.getLogger(__name__)
 _CALL_S: Final = 0.1
 """Time after which a call begins no further record."""
 _encode: Final = msgspec.msgpack.Encoder().encode
-_ODD_NUMBER: Final = re.compile(
-    rb"[0-9]{%d}|[0-9][Ee][+-]|NaN|Infinity" % (min(AMOUNT_WHOLE_DIGITS_MAX, AMOUNT_PLACES_MAX) + 1)
-)
-"""A decimal is text in a payload. This search is much faster than one through the fields."""
 
 
 class Outage(Exception):
@@ -109,7 +104,7 @@ def _check_decimals(command: msgspec.Struct) -> None:
     except (msgspec.EncodeError, TypeError, ValueError, OverflowError, RecursionError):
         # The session refuses this command.
         return
-    if _ODD_NUMBER.search(payload) and (why := describe_unfit_amount(command)):
+    if why := describe_unfit_payload(command, payload):
         raise StopReading(why)
 
 

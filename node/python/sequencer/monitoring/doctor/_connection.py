@@ -139,7 +139,8 @@ def _membership(seen: Observations, down: list[int], silent: Sequence[PortProbe]
             "no_majority",
             f"Only {running} of {len(voters)} voters run, so the cluster accepts no messages. Down: "
             f"{nodes_text(down)}.{ports}",
-            "Start them. If the disks of a majority are lost, restore the cluster from its backup.",
+            "Start them. If the disks of a majority are lost, leave the other members running, and start the archiver: "
+            'it saves their log. Then follow "Two disks" in docs/guides/disasters.md.',
         )
         return
     if learners := [one for one in down if one not in voters]:
