@@ -82,11 +82,10 @@ class InvariantWatch:
         if self._copies.is_running:
             for outcome in self._copies.turn():
                 self._finish(outcome, now_s)
-            if self._copies.is_running and now_s >= self._due_s + _OVERDUE_S and not self._has_failed:
+            # A result has moved that time.
+            if now_s >= self._due_s + _OVERDUE_S and not self._has_failed:
                 self._has_failed = True
-                _LOG.warning(
-                    "the invariants could not be checked", extra={"facts": {"why": "they still run"}}
-                )
+                _LOG.warning("the check of the invariants is overdue")
         elif may_check and now_s >= self._due_s:
             self._check(now_s)
         if may_check and self._result is not None:

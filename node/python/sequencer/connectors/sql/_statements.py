@@ -118,7 +118,7 @@ def normal_effects(effects: Sequence[Effect]) -> bytes:
     """
     if len(effects) > 1 and all(statement.table for statement, _ in effects):
         effects = sorted(effects, key=lambda one: one[0].table or "")
-    texts, calls = [], []
+    texts, calls = list[str](), list[str]()
     for statement, arguments in effects:
         text, order = _normal_form(statement.sql)
         calls.append(
