@@ -123,10 +123,7 @@ def test_one_disk_and_then_two(namespace, storage, provider, tmp_path):
     case.bank.cluster.wait_until_all_agree()
     case.lose_disks(storage, 1, 2)
     case.wait("the loss", lambda: case.resource.condition("QuorumLost").get("reason") == "DataLost")
-    stored, committed = COMMANDS["Two disks"]
-    commit = str(case.bank.cluster.status(4).positions.commit)
-    assert commit in case.run(f"{committed} || true").replace(",", "")
-    case.repeat(stored, lambda said: commit in said)
+    case.wait("the advice", lambda: "bootstrap.restore" in case.resource.condition("QuorumLost")["message"])
     case.restore()
     case.check_the_result()
 

@@ -105,7 +105,8 @@ def falsehoods(resource, before, truth):
     if "Available" in holds and not works:
         yield "Available, but no leader has a majority", HELD_ROUNDS
     if trusted and ("Available" not in holds or "QuorumLost" in holds or status["phase"] == "QuorumLost"):
-        yield "not Available, but a leader has a majority", HELD_ROUNDS + UNPROVED_ROUNDS
+        # Each member that returns needs its own rounds, also right behind another one.
+        yield f"not Available, but a leader has the majority {sorted(trusted)}", HELD_ROUNDS + UNPROVED_ROUNDS
     is_formed = status["members"] and all(one["initialised"] for one in status["members"])
     if is_formed and not works and "QuorumLost" not in holds:
         yield "not QuorumLost, but no leader has a majority", HELD_ROUNDS

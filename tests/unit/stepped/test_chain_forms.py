@@ -76,7 +76,14 @@ def test_a_replica_that_has_lost_its_clone_joins_converted_rows_only_with_such_r
 
     def story(scene):
         def only_of(number):
-            return lambda one, *given: one._settings.replica == number and send(one, *given)
+            def send_or_wait(one, *given):
+                if one._settings.replica == number:
+                    send(one, *given)
+                else:
+                    # Each real request gets a reply, so a replica never waits for one that was not sent.
+                    one.due_s = one._clock.monotonic() + 0.1
+
+            return send_or_wait
 
         first, second = promote_tenths(scene)
         rehearse(scene, 1)

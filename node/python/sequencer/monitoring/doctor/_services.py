@@ -32,7 +32,7 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
     known = [one for one in seen.leader.services if one.is_in_use]
     services = [judge_with_view(one, seen.views.get(one.id), seen.options) for one in known]
     for absent in (one.problem for one in seen.leader.expected):
-        yield advised(Verdict.WARNING, absent.code, absent.text, absent.steps, options=seen.options)
+        yield advised(Verdict.WARNING, "never_started", absent.text, absent.steps, options=seen.options)
     if not services:
         yield Finding(Verdict.OK, "no_services", "No service is registered.")
     if working := [one.name for one in services if one.state == "up" and not one.remedies]:
