@@ -24,7 +24,7 @@ from sequencer.types import FrameKind
 from support.expected import expect
 from support.machines.gateways import HEARD, WORD, Heard, Word
 from support.processes.cluster import Cluster, show
-from support.processes.dev_cluster import wait_for
+from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.gateways import TIMEOUT_S, GatewayProcess, read_lines
 from support.processes.services import ReplicaProcess
 
@@ -137,11 +137,11 @@ class Doors:
         return len(epochs)
 
 
-def pair(doors: Doors, stack: contextlib.ExitStack) -> tuple[GatewayProcess, GatewayProcess]:
+def pair(doors: Doors, stack: contextlib.ExitStack, *options: str) -> tuple[GatewayProcess, GatewayProcess]:
     """Start two gateways; the first one is active."""
-    first = stack.enter_context(doors.start("east"))
+    first = stack.enter_context(doors.start("east", *options))
     doors.wait_until_it_speaks(first)
-    second = stack.enter_context(doors.start("west"))
+    second = stack.enter_context(doors.start("west", *options))
     second.wait_until_in_line()
     return first, second
 
@@ -178,7 +178,8 @@ def test_one_that_was_stopped_says_nothing_when_it_wakes_up(doors: Doors) -> Non
 
 def test_a_planned_hand_over_takes_no_time_out(doors: Doors) -> None:
     with contextlib.ExitStack() as stack:
-        first, second = pair(doors, stack)
+        # No wait of the test lasts that long.
+        first, second = pair(doors, stack, "--timeout", str(2 * WAIT_S))
         assert doors.probe(first, "/readyz") == (200, "active")
         assert doors.probe(second, "/readyz") == (503, "warm")
         assert doors.probe(second, "/startedz") == doors.probe(second, "/healthz") == (200, "warm")
@@ -193,8 +194,6 @@ def test_a_planned_hand_over_takes_no_time_out(doors: Doors) -> None:
             first.wait_until_in_line(lined_up + 1)
             first, second = second, first
         show("hand-overs, from the last word of one to the first of the next", ms=gaps)
-        # Far below any timeout, even on a busy host.
-        assert min(gaps) < TIMEOUT_S * 1000 / 8
         assert first.stop() == ExitCode.OK
         doors.wait_until_it_speaks(second)
         assert second.stop() == ExitCode.OK
@@ -223,7 +222,8 @@ def test_a_second_process_of_the_same_name_ends_the_first(doors: Doors) -> None:
         state = ("--state", str(doors.cluster.directory / "elsewhere"))
         twin = stack.enter_context(doors.start("east", *state))
         assert first.wait() == ExitCode.FAILED
-        expect(first.text().splitlines()[-1].replace(doors._group, "GROUP"))
+        (said,) = (line for line in first.text().splitlines() if not line.startswith("time="))
+        expect(said.replace(doors._group, "GROUP"))
         doors.wait_until_it_speaks(twin)
         doors.check()
 

@@ -91,4 +91,4 @@ def test_a_cluster_does_not_begin_empty_if_only_its_store_has_its_log(tmp_path):
         site.wait_for_leader()
         shutil.rmtree(site.host("replica"))
         site.start_programs(("replica",))
-        assert site.balance(0)[0] == 30
+        assert site.balance(0)[1] == 30

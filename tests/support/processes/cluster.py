@@ -24,7 +24,7 @@ from sequencer.counters import Counters, read_counters
 from sequencer.errors import CertificateRefusedError, CorruptionError, RefusedError, UnavailableError
 from sequencer.local.cluster import config_path, data_path, log_path
 from sequencer.local.setup import ClusterSettings, free_ports, plan
-from sequencer.node.config import MIB, Durability, Limits, NodeConfig, Timing
+from sequencer.node.config import MIB, Durability, Limits, NodeConfig, PeerAddress, Timing
 from sequencer.node.config_file import FIRST_VERSION_VARIABLE, config_to_toml, read_config
 from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, Role
@@ -109,8 +109,10 @@ class Cluster:
             ports=free_ports(2 * nodes),
         )
         self.configs: dict[int, NodeConfig] = {}
+        named = tuple(PeerAddress(id=one.node, address=one.listen, admin=one.admin) for one in configs)
         for config in configs:
-            changed = msgspec.structs.replace(config, limits=limits or Limits(reserve_bytes=0))
+            peers = named if "--init" in options else config.peers
+            changed = msgspec.structs.replace(config, limits=limits or Limits(reserve_bytes=0), peers=peers)
             self.configure(change(changed) if change else changed)
 
     def __enter__(self) -> Self:

@@ -125,9 +125,12 @@ def node(
     start_logging({"node": settings.node}, level=log_level)
     _check_secrets(settings)
     # Import the admin endpoint's libraries only here: they load slowly, and other commands do not need them.
-    from sequencer.node.known_members import require_new_member
+    from sequencer.node.known_members import peers_to_ask, require_new_member
     from sequencer.node.process import NodeEndedError, run_node
 
+    if init and not is_initialised(settings):
+        # A restore must not close its cluster, and a secondary must not wait for months, only to fail at this.
+        peers_to_ask(settings)
     # A later member gets its log from the leader.
     is_founder = any(one.id == settings.node for one in settings.founders)
     waits_for = secondary_of if init and is_founder and not is_initialised(settings) else None

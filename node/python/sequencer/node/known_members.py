@@ -57,6 +57,28 @@ class KnownMembers:
                 self._saved = self.digests
 
 
+def peers_to_ask(config: NodeConfig) -> dict[int, str]:
+    """Return the admin endpoints of the peers, by id.
+
+    Raises:
+        ConfigError: That of a peer which must answer is unknown.
+    """
+    peers = {one.id: at for one in config.peers if (at := admin_endpoint_of(config, one.id, one.address))}
+    unknown = {one.id for one in config.peers} - {config.node, *peers}
+    if config.node in (founders := {one.id for one in config.founders}):
+        unknown &= founders
+    elif peers:
+        unknown.clear()
+    if unknown:
+        raise ConfigError(
+            f"With --init, this node first asks member {min(unknown)} whether it has run before, but does not know its "
+            "admin endpoint. Let `admin` listen where the other members reach it. If the members differ in their "
+            "ports, also set `admin` in each table of `peers`.",
+            path="peers",
+        )
+    return peers
+
+
 def require_new_member(
     config: NodeConfig,
     describe: Callable[[Problem], None],
@@ -70,25 +92,10 @@ def require_new_member(
 
     Raises:
         NotFormattedError: A peer knows the member, or only a store has log of the cluster.
-        ConfigError: The admin endpoint of a peer that must answer is unknown.
+        ConfigError: See `peers_to_ask`.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
-    peers = {one.id: at for one in config.peers if (at := admin_endpoint_of(config, one.id, one.address))}
-    founders = {one.id for one in config.founders}
-    others = {one.id for one in config.peers} - {config.node}
-    if (
-        unknown := (founders & others) - peers.keys()
-        if config.node in founders
-        else set()
-        if peers
-        else others
-    ):
-        raise ConfigError(
-            f"With --init, this node first asks member {min(unknown)} whether it has run before, but does not know its "
-            "admin endpoint. Let `admin` listen where the other members reach it. If the members differ in their "
-            "ports, also set `admin` in each table of `peers`.",
-            path="peers",
-        )
+    peers, founders = peers_to_ask(config), {one.id for one in config.founders}
     # The stores come first: once the peers have answered, they may found the cluster without this node.
     stored = _store_with_log(config, stores, environment) if stores else None
     silent, is_told = set(peers), False
