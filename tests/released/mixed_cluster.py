@@ -10,10 +10,13 @@ from types import TracebackType
 from typing import Any, Self
 
 from released.bank import HOW_MUCH, PAY
-from released.build import Build
+from released.build import CURRENT, Build
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
+from sequencer.local.cluster import config_path
 from sequencer.node.config import Limits
+from sequencer.node.config_file import read_config
+from sequencer.node.native import init_node, is_initialised
 from support.processes.cluster import SMALL, Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.services import TESTS, ReplicaProcess
@@ -73,6 +76,15 @@ class MixedCluster(Cluster):
     def client(self) -> Client:
         """Return a client of the current build."""
         return Client(list(self.addresses.values()), cluster=self.name)
+
+    def start(self, *nodes: int) -> None:
+        """Start members. With `--init`, this build would wait for all founders, also for a late one."""
+        for node in (
+            one for one in nodes if self.builds[one] == CURRENT and "--restore" not in self._options
+        ):
+            if not is_initialised(config := read_config(config_path(self.directory, node))):
+                init_node(config)
+        super().start(*nodes)
 
     def python(self, node: int) -> Path:
         """Return the interpreter of the member's build."""

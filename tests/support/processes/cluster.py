@@ -111,7 +111,7 @@ class Cluster:
         self.configs: dict[int, NodeConfig] = {}
         named = tuple(PeerAddress(id=one.node, address=one.listen, admin=one.admin) for one in configs)
         for config in configs:
-            peers = named if "--init" in options else config.peers
+            peers = named if {"--init", "--restore"} & set(options) else config.peers
             changed = msgspec.structs.replace(config, limits=limits or Limits(reserve_bytes=0), peers=peers)
             self.configure(change(changed) if change else changed)
 
