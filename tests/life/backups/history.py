@@ -193,7 +193,9 @@ class History(Operations):
             self.traffic("", dice)
         else:
             second = Order(main, order.urls[::-1], mode="replace", by_node=order.by_node, excuse="a rival")
-            second.uuid = order.uuid if what == "founder" else second.uuid
+            if what == "founder":
+                # The founders of a cluster share the point that the first of them has chosen.
+                second.uuid, second.floor = order.uuid, order.floor
             cluster = self.restore(second)
         process.is_paused = False
         has_succeeded = self.ground.wait_for(process).code == 0

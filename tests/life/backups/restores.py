@@ -90,7 +90,7 @@ class Restores(Player):
             log = order.source.log
             listed = [one for url in order.used for one in self.stores[url].parts if log.has(one)]
             ends = [one.end for one in listed if one.folder == order.source.uuid]
-            order.floor = max(ends or self._ends(order), default=0)
+            order.floor = order.floor or max(ends or self._ends(order), default=0)
         keys = self.keys if order.keys is None else order.keys
         stores = [self.stores[url] for url in order.used]
         order.met_flaky_store = any(not (one.is_sound or one.is_down) for one in stores)

@@ -16,7 +16,7 @@ from support.processes.dev_cluster import WAIT_S
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
     parties = counterparties(
-        *map(Terms, ("DEAD", "DEAF", "GONE", "STAYS", "AWAY", "TAKER")), confirm_every_s=1
+        *map(Terms, ("DEAD", "DEAF", "GONE", "STAYS", "AWAY", "LATER", "ASKS", "TAKER")), confirm_every_s=1
     )
     with run_venue(
         tmp_path_factory.mktemp("delivery"), parties, nodes=1, options=("--timeout", "60")
@@ -55,19 +55,49 @@ def test_a_logout_confirms_no_unread_report(venue):
         assert repeated(venue, "deaf") == ["unread"]
 
 
-def test_an_answer_from_behind_a_gap_confirms_no_report_that_was_never_sent(venue):
-    with log_on(venue, "away") as peer:
+def miss_a_fill(venue, name):
+    """Let an order trade behind its session's logout, and return the next number of that counterparty."""
+    with log_on(venue, name) as peer:
         trade(peer, "resting", symbol=TRADED_SYMBOL)
         log_out(peer)
-    with log_on(venue, "taker") as taker:
-        trade(taker, "taking", symbol=TRADED_SYMBOL, side="2")
-        log_out(taker)
-    wait_for_session(venue, "away", lambda one: one.undelivered == 1, "has a fill")
-    with log_on(venue, "away", next_out=peer.next_out) as peer:
+    with log_on(venue, "taker", "141=Y") as taker:
+        taker.send(order(f"taking-{name}", symbol=TRADED_SYMBOL, side="2"))
+        while receive(taker, "8")[11] != f"taking-{name}":
+            pass
+    wait_for_session(venue, name, lambda one: one.undelivered == 1, "has a fill")
+    return peer.next_out
+
+
+def replace_the_gateway(venue):
+    gateway = venue.active()
+    gateway.process.terminate()
+    assert gateway.process.wait(WAIT_S) == 0
+    venue.restart(gateway)
+    venue.active()
+
+
+@pytest.mark.parametrize(("name", "restarts"), [("away", 0), ("later", 2)])
+def test_an_answer_from_behind_a_gap_confirms_no_report_that_was_never_sent(venue, name, restarts):
+    next_out = miss_a_fill(venue, name)
+    for _ in range(restarts):
+        replace_the_gateway(venue)
+    with log_on(venue, name, next_out=next_out) as peer:
         peer.send(f"35=0|112={receive(peer, '1')[112]}", "35=1|112=read")
         receive(peer, "0")
-    assert wait_for_session(venue, "away", lambda one: not one.address, "has left").undelivered == 1
-    assert repeated(venue, "away") == ["resting"]
+    assert wait_for_session(venue, name, lambda one: not one.address, "has left").undelivered == 1
+    assert repeated(venue, name) == ["resting"]
+
+
+def test_the_next_gateway_takes_a_proof_of_a_report_that_its_predecessor_has_resent(venue):
+    with log_on(venue, "asks", next_out=miss_a_fill(venue, "asks")) as peer:
+        peer.send("35=2|7=1|16=0")
+        while receive(peer, "8")[39] != "2":
+            pass
+    wait_for_session(venue, "asks", lambda one: not one.is_logged_on, "has left")
+    replace_the_gateway(venue)
+    with log_on(venue, "asks", next_out=peer.next_out) as peer:
+        peer.send(f"35=0|112={receive(peer, '1')[112]}")
+        wait_for_session(venue, "asks", lambda one: not one.undelivered, "has its proof")
 
 
 def test_a_gateway_that_stops_logs_out_and_its_successor_repeats_no_report(venue):

@@ -146,6 +146,33 @@ def test_an_old_replica_that_restarts_during_a_rollout_waits_while_a_new_handler
     play(story, checks_code=True)
 
 
+@pytest.mark.parametrize("runs_beside", [True, False])
+def test_a_build_without_a_field_that_clients_may_set_does_not_answer(runs_beside):
+    class WithText(Image):
+        source = Noting.source.replace(
+            "Note(Struct, frozen=True): pass", "Note(Struct, frozen=True): text: str = ''"
+        )
+
+    def story(scene):
+        (old,), words = scene.site.of(AUDIT), ["run", "MODULE:CLASS", "--client-schema", 299]
+        scene.site.install(wide := Unit(AUDIT, 1, 19, WithText(build=2), words))
+        assert scene.ground.run(5.0, lambda: wide.process.is_ready)
+        for unit in (old,) if runs_beside else (old, wide):
+            unit.process.stop()
+        scene.site.units.remove(old)
+        scene.ground.run(2.0)
+        scene.site.install(narrow := Unit(AUDIT, 1, 18, Noting(build=3), words))
+        assert not scene.ground.run(40.0, lambda: narrow.process.is_ready)
+        assert warning(scene, AUDIT, "code_waits")["facts"]["replicas"] == [18]
+        narrow.process.stop()
+        scene.site.units.remove(narrow)
+        if not runs_beside:
+            scene.site.start(wide)
+        assert scene.is_ready(AUDIT, 5.0)
+
+    play(story, checks_code=True)
+
+
 def test_the_declaration_of_a_new_build_stands_as_long_as_it_runs():
     def story(scene):
         with_a_new_handler(scene)

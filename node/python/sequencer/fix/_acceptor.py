@@ -104,7 +104,8 @@ class Acceptor:
             if (connection := self.connections.get(session.name)) is not None:
                 connection.on_entry(entry)
                 self._written[connection] = None
-            elif self._role_epoch and entry[3] not in SESSION_CODES:
+            is_away = connection is None or not session.is_logged_on
+            if is_away and self._role_epoch and entry[3] not in SESSION_CODES:
                 self.unwritten[session.name] = entry[0]
 
     def on_record(self, record: Record) -> None:
@@ -181,8 +182,7 @@ class Acceptor:
         """Continue with the numbers of the log. In the same role epoch, what was published is still in flight."""
         if role_epoch != self._role_epoch:
             self._role_epoch = role_epoch
-            # Another gateway may have written them since.
-            self.unwritten.clear()
+            self.unwritten = {name: it.unwritten for name, it in self.state.sessions.items() if it.unwritten}
             self.publisher.settle()
             self.halts.forget()
         is_lacking = self.state.doubts or any(files.trouble for files in self.store.days.values())

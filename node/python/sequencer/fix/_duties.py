@@ -90,7 +90,7 @@ class Duties:
         """Publish what is due."""
         acceptor = self._acceptor
         wall_ns, steady_ns = acceptor.clocks()
-        if self._is_limited or self._new_graces():
+        if self._is_limited or self._new_graces() or self._corrections():
             self.check()
         for name, session in acceptor.state.sessions.items():
             connection = acceptor.connections.get(name)
@@ -125,6 +125,15 @@ class Duties:
         parties = self._acceptor.setup.parties
         return {
             name: one.config.cancel_on_disconnect_s for name, one in parties.items() if self._lacks_grace(one)
+        }
+
+    def _corrections(self) -> dict[str, tuple[int, int]]:
+        """The log shows the end of a connection late, and a resend not at all."""
+        sessions, known = self._acceptor.state.sessions, self._acceptor.unwritten
+        return {
+            name: (one.unwritten or 0, known.get(name, 0))
+            for name, one in sessions.items()
+            if (one.unwritten or 0) != known.get(name, 0) and self._states_more
         }
 
     def _lacks_grace(self, party: Party) -> bool:
@@ -290,9 +299,9 @@ class Duties:
         sure = [one for name, one in state.sessions.items() if name not in state.doubts]
         sent = {one.name: self._acceptor.delivered_below[one.name] for one in sure if self.has_new_proof(one)}
         has_news = any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure)
-        graces = self._new_graces()
-        if sent or has_news or graces or self._is_limited:
+        graces, corrections = self._new_graces(), self._corrections()
+        if sent or has_news or graces or corrections or self._is_limited:
             digests = {one.name: one.checked_digest for one in sure if one.is_unconfirmed}
             self._acceptor.publisher.publish(
-                Check(state.facts.checked_at, digests, sent, self._states_more, graces)
+                Check(state.facts.checked_at, digests, sent, self._states_more, graces, corrections)
             )

@@ -123,6 +123,8 @@ class Check(_Record, frozen=True, tag=8):
     """Whether the sessions keep all unsent messages from here on. Releases up to 0.4.0 do not."""
     graces: dict[str, float | None] = {}
     """`cancel_on_disconnect_s` of the sessions for which the log has another value."""
+    unwritten: dict[str, tuple[int, int]] = {}
+    """Corrects `SessionState.unwritten` from the first number to the second, unless it has changed since; 0 for none."""
 
 
 class Probe(_Record, frozen=True, tag=9):

@@ -364,6 +364,8 @@ class FixState:
         restore = self.facts.restore
         # fault: lost-orders-run-again
         session.restored_ns, session.restored_below = restore.time_ns, 0
+        # The lost history may have written it.
+        session.unwritten = msgspec.UNSET
         # fault: restore-skips-no-numbers
         self.change(
             session, Change(position, session.terms, restore.position, restore.skipped + more, time_ns)
@@ -388,7 +390,7 @@ class FixState:
         session.digest = session.last_position = session.checked_digest = session.restored_ns = 0
         session.reset_ns = session.first_logon = session.logons = 0
         session.is_unconfirmed = session.is_reconciled = False
-        session.has_asked_for_unsent = msgspec.UNSET
+        session.has_asked_for_unsent = session.unwritten = msgspec.UNSET
         self._check_mapping(session)
         self._listener.on_day(session)
         return unsent
@@ -407,6 +409,9 @@ class FixState:
             # With a later reset, the number is one of the day before.
             if session.name in record.sent_below and session.day < record.before:
                 session.unsent.confirm(record.sent_below[session.name])
+            old, new = record.unwritten.get(session.name, (None, 0))
+            if old == (session.unwritten or 0) and session.day < record.before:
+                session.unwritten = new or msgspec.UNSET
             if session.next_in > 1:
                 session.has_asked_for_unsent = msgspec.UNSET
             session.is_unconfirmed = session.digest != session.checked_digest
@@ -430,6 +435,8 @@ class FixState:
             session.last_position = position
             if code not in SESSION_CODES and self._keeps_unsent:
                 session.unsent.add(entry, keeps_all=self.facts.keeps_all_unsent is True)
+                if not session.is_logged_on and self.facts.keeps_all_unsent:
+                    session.unwritten = entry[0]
             self._listener.on_entry(session, entry, data, position)
 
     def _check_mapping(self, session: SessionState) -> None:

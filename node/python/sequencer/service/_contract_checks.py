@@ -10,7 +10,14 @@ import math
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
-from sequencer.catalogue.contract import conflicts, is_unchanged, lost_fields, lost_handlers, unread_outputs
+from sequencer.catalogue.contract import (
+    CLIENTS,
+    conflicts,
+    is_unchanged,
+    lost_fields,
+    lost_handlers,
+    unread_outputs,
+)
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, read_pages
 from sequencer.client._facts import lookup_request
 from sequencer.service._leader._leader import Leader, Reply, Request
@@ -23,6 +30,7 @@ _AGAIN_S: Final = 0.1
 _BEHIND_ALL_PARTS: Final = 2**64 - 1
 _LISTED_MAX: Final = 32
 """Number of conflicts in a report, whose size is limited."""
+_KEEP: Final = "Run code that keeps the field."
 _OTHER_WAY: Final = "Or promote it as a higher version, for which you can accept the conflict."
 
 
@@ -79,7 +87,8 @@ class ContractChecks:
         trouble = ""
         if check is not None and check.conflicts:
             first = check.conflicts[0]
-            trouble = f"This code may not answer yet, because {first.text}. {first.advice} {_OTHER_WAY}"
+            advice = _KEEP if first.is_dropped and first.other == CLIENTS else first.advice
+            trouble = f"This code may not answer yet, because {first.text}. {advice} {_OTHER_WAY}"
         return self._note(trouble) and check is not None
 
     def permits_first(self, version: int) -> bool:
@@ -124,10 +133,8 @@ class ContractChecks:
 
     def _check(self, catalogue: Catalogue, *, is_confirmed: bool) -> None:
         def check(version: int) -> ContractCheck:
-            found = conflicts(self._parts[version], catalogue)
-            if version != self._active:
-                found += lost_fields(self._parts[version], catalogue)
-            elif is_confirmed:
+            found = conflicts(self._parts[version], catalogue) + lost_fields(self._parts[version], catalogue)
+            if version == self._active and is_confirmed:
                 # This code would answer beside replicas that handle more.
                 found += lost_handlers(self._parts[version], catalogue)
             return ContractCheck(
