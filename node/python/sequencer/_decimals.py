@@ -11,12 +11,13 @@ import re
 from collections.abc import Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from decimal import Decimal, localcontext
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
 from sequencer._native import DECIMAL_DIGITS_MAX, DECIMAL_PRECISION, set_exact
 
+T = TypeVar("T")
 AMOUNT_PLACES_MAX: Final = 18
 """Decimal places in a client's message: those of common tokens, and of the columns of an export."""
 AMOUNT_WHOLE_DIGITS_MAX: Final = 15
@@ -54,7 +55,7 @@ def check_decimals(value: object, where: str) -> None:
 
 def describe_long_decimal(value: object, where: str) -> str:
     """Name a decimal with too many digits at any depth of a value, with the remedy; empty if there is none."""
-    for path, one in _decimals_in(value, where):
+    for path, one in find_values(Decimal, value, where):
         if (digits := len(one.as_tuple().digits)) > DECIMAL_DIGITS_MAX:
             return (
                 f"{path} has {digits} digits, and a decimal in a message or a row has at most "
@@ -65,7 +66,7 @@ def describe_long_decimal(value: object, where: str) -> str:
 
 def describe_unfit_amount(value: object, where: str = "") -> str:
     """Name a decimal that a client may not send, with the remedy; empty if there is none."""
-    for path, one in _decimals_in(value, where or type(value).__qualname__):
+    for path, one in find_values(Decimal, value, where or type(value).__qualname__):
         exponent = one.as_tuple().exponent
         if not isinstance(exponent, int) or one.adjusted() >= AMOUNT_WHOLE_DIGITS_MAX:
             return (
@@ -85,11 +86,12 @@ def describe_unfit_payload(message: msgspec.Struct, payload: bytes) -> str:
     return describe_unfit_amount(message) if _ODD_NUMBER.search(payload) else ""
 
 
-def _decimals_in(value: object, where: str) -> Iterator[tuple[str, Decimal]]:
+def find_values(kind: type[T], value: object, where: str) -> Iterator[tuple[str, T]]:
+    """Yield the values of a type at any depth of a message or a row, each with its path."""
     waiting = [(where, value)]
     while waiting:
         path, one = waiting.pop()
-        if isinstance(one, Decimal):
+        if isinstance(one, kind):
             yield path, one
         elif isinstance(one, msgspec.Struct):
             waiting += ((f"{path}.{name}", getattr(one, name)) for name in one.__struct_fields__)

@@ -7,6 +7,8 @@ from functools import cache
 import msgspec
 from msgspec import inspect
 
+from sequencer._decimals import find_values
+
 
 def check_zones(message: msgspec.Struct) -> None:
     """Check the times of a message, except in a field whose type asks for a local one with `Meta(tz=False)`.
@@ -15,14 +17,9 @@ def check_zones(message: msgspec.Struct) -> None:
         ValueError: One has no zone.
     """
     for name in _fields_with_times(type(message)):
-        waiting = [msgspec.to_builtins(getattr(message, name), builtin_types=(datetime, bytes))]
-        while waiting:
-            if isinstance(one := waiting.pop(), datetime) and one.tzinfo is None:
+        for _, one in find_values(datetime, getattr(message, name), name):
+            if one.tzinfo is None:
                 raise ValueError(f"`{name}` needs a time zone, as in 2027-01-05T10:00:00Z")
-            if isinstance(one, dict):
-                waiting += (*one, *one.values())
-            elif isinstance(one, list | tuple):
-                waiting += one
 
 
 def types_in(kind: inspect.Type, seen: set[int]) -> Iterator[inspect.Type]:

@@ -199,7 +199,7 @@ class Postgres:
                 raise EffectRefused(
                     f"${index + 1} is a {found.pop().__name__}, but {self.place} expects {parameter.name}: {sql}"
                 )
-            if parameter.name == "timestamptz":
+            if parameter.name == "timestamptz" and date in map(type, map(itemgetter(index), rows)):
                 # For a date, asyncpg would take the midnight of this host.
                 rows = [(*row[:index], _as_time(row[index]), *row[index + 1 :]) for row in rows]
         await described.executemany(rows)

@@ -118,12 +118,10 @@ def normal_effects(effects: Sequence[Effect]) -> bytes:
     """
     if len(effects) > 1 and all(statement.table for statement, _ in effects):
         effects = sorted(effects, key=lambda one: one[0].table or "")
-    texts, calls = list[str](), list[str]()
+    texts, calls, first = list[str](), list[str](), dict[str, int]()
     for statement, arguments in effects:
         text, order = _normal_form(statement.sql)
-        calls.append(
-            f"{texts.index(text) if text in texts else len(texts)}{[arguments[index] for index in order]!a}"
-        )
+        calls.append(f"{first.setdefault(text, len(texts))}{[arguments[index] for index in order]!a}")
         texts.append(text)
     return f"{texts!a}{sorted(calls)}".encode()
 
