@@ -124,7 +124,7 @@ class Check(_Record, frozen=True, tag=8):
     graces: dict[str, float | None] = {}
     """`cancel_on_disconnect_s` of the sessions for which the log has another value."""
     unwritten: dict[str, tuple[int, int]] = {}
-    """Corrects `SessionState.unwritten` from the first number to the second, unless it has changed since; 0 for none."""
+    """The old and the right value of `SessionState.unwritten`, with 0 for none. A later change takes precedence."""
 
 
 class Probe(_Record, frozen=True, tag=9):
