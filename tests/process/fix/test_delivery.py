@@ -16,7 +16,8 @@ from support.processes.dev_cluster import WAIT_S
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
     parties = counterparties(
-        *map(Terms, ("DEAD", "DEAF", "GONE", "STAYS", "AWAY", "LATER", "ASKS", "TAKER")), confirm_every_s=1
+        *map(Terms, ("DEAD", "DEAF", "GONE", "STAYS", "AWAY", "LATER", "ASKS", "CUT", "TAKER")),
+        confirm_every_s=1,
     )
     with run_venue(
         tmp_path_factory.mktemp("delivery"), parties, nodes=1, options=("--timeout", "60")
@@ -86,6 +87,21 @@ def test_an_answer_from_behind_a_gap_confirms_no_report_that_was_never_sent(venu
         receive(peer, "0")
     assert wait_for_session(venue, name, lambda one: not one.address, "has left").undelivered == 1
     assert repeated(venue, name) == ["resting"]
+
+
+def test_a_report_that_a_killed_gateway_may_not_have_written_needs_a_resend(venue):
+    gateway = venue.active()
+    with log_on(venue, "cut") as peer:
+        trade(peer, "doubtful")
+        gateway.process.kill()
+    gateway.process.wait(WAIT_S)
+    venue.restart(gateway)
+    venue.active()
+    with log_on(venue, "cut", next_out=peer.next_out) as peer:
+        peer.send(f"35=0|112={receive(peer, '1')[112]}", "35=1|112=read")
+        receive(peer, "0")
+    assert wait_for_session(venue, "cut", lambda one: not one.address, "has left").undelivered == 1
+    assert repeated(venue, "cut") == ["doubtful"]
 
 
 def test_the_next_gateway_takes_a_proof_of_a_report_that_its_predecessor_has_resent(venue):

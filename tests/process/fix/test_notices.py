@@ -40,14 +40,14 @@ def test_each_order_that_does_not_run_gets_one_reject_also_from_the_next_gateway
         position = str(venue.replica.wait_until_halted())
         access = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
         assert run(["service", "skip", "desk", position, *access]) == 0
-        wait_for(lambda: session(venue, "acme").next_out == 7 or None, "the number of the last reject")
+        wait_for(lambda: session(venue, "acme").next_out == 8 or None, "the number of the last reject")
         with log_on(venue, "acme", next_out=peer.next_out) as peer:
-            peer.send("35=2|7=2|16=6")
+            peer.send("35=2|7=2|16=7")
             assert receive(peer, "8")[11] == "runs"
             rejects = [receive(peer, "j") for _ in range(4)]
-            assert [(one.number, one[45]) for one in rejects] == [(3, "3"), (4, "4"), (5, "6"), (6, "5")]
+            assert [(one.number, one[45]) for one in rejects] == [(3, "3"), (4, "4"), (5, "6"), (7, "5")]
             assert answer(peer, "after") == ("8", None)
-            assert session(venue, "acme").next_out == 9
+            assert session(venue, "acme").next_out == 10
 
 
 def test_a_gateway_halts_at_a_report_that_it_cannot_decode_and_its_successor_sends_it(tmp_path, capsys):

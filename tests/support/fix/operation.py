@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import time
 from typing import NamedTuple
 
 from prometheus_client.parser import text_string_to_metric_families
@@ -73,8 +74,9 @@ def is_refused(venue: Venue, name: str, fields: str = "", **options) -> bool:
 
 def receive(peer: Peer, kind: str) -> Message:
     """Return the next message of a type. Only the session layer may come first, and gets its answers."""
+    until_s = time.monotonic() + WAIT_S
     while (message := peer.receive()) is not None and message.type != kind:
-        assert message.type in "0124", message
+        assert message.type in "0124" and time.monotonic() < until_s, message
         _answer(peer, message)
     assert message is not None, f"the connection was closed in front of a message of type {kind}"
     return message

@@ -164,6 +164,7 @@ def test_a_build_without_a_field_that_clients_may_set_does_not_answer(runs_besid
         scene.site.install(narrow := Unit(AUDIT, 1, 18, Noting(build=3), words))
         assert not scene.ground.run(40.0, lambda: narrow.process.is_ready)
         assert warning(scene, AUDIT, "code_waits")["facts"]["replicas"] == [18]
+        assert "--no-check-code" not in scene.site.run("status").text
         narrow.process.stop()
         scene.site.units.remove(narrow)
         if not runs_beside:

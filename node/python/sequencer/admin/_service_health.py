@@ -223,6 +223,9 @@ def _find_trouble(
         if waiting is not None and waiting.code == "check_waits":
             why += " Changed code waits for a running replica."
             case = "Start one with the code that has answered last"
+        elif waiting is not None and "dropped" in waiting.facts:
+            why += f" Changed code would drop {waiting.facts['dropped']}.{_describe_last_build(service)}"
+            case = _LAST_CODE
         elif waiting is not None and waiting.facts["other"] == CLIENTS:
             why += f" Changed code cannot read all that clients may send.{_describe_last_build(service)}"
             lossy = "To accept that such messages are not handled, add --no-check-code to this"

@@ -101,6 +101,12 @@ class Conflict(Struct, frozen=True, kw_only=True):
         return as_sentences(self.steps)
 
     @property
+    def steps_for_build(self) -> tuple[Step, ...]:
+        """As `steps`, for a new build of the active version, which can accept no loss."""
+        keep = "Run code that keeps the field. Then remove it in a higher version, whose promotion can accept the loss."
+        return (Step(keep),) if self.is_dropped and self.other == CLIENTS else self.steps
+
+    @property
     def facts(self) -> dict[str, object]:
         """The facts of its problem."""
         return {name: getattr(self, name) for name in ("schema", "message", "field", "sender", "reader")}

@@ -11,14 +11,14 @@ from typing import Final
 from sequencer._records._fix_entries import SESSION_CODES, Entry
 from sequencer.errors import SequencerError
 from sequencer.fix._connection import Connection
-from sequencer.fix._duties import Duties
+from sequencer.fix._duties import HEARTBEAT, Duties
 from sequencer.fix._facts import Facts, SessionState
 from sequencer.fix._halts import Halts
 from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
 from sequencer.fix._metrics import events_in
 from sequencer.fix._publisher import Publisher
-from sequencer.fix._records import Agreed, Hold, NewDay, Record, Remainder, Removed, Step
+from sequencer.fix._records import Agreed, Hold, Left, NewDay, Record, Remainder, Removed, Step
 from sequencer.fix._rejects import Rejects
 from sequencer.fix._repair import repair
 from sequencer.fix._setup import Party, Setup
@@ -50,6 +50,7 @@ class Acceptor:
         waiting: Connections with work that could not be done yet, in their order.
         delivered_below: Each counterparty has proved to this gateway that it has the messages below this number.
         unwritten: For a session, the number of its newest report that no connection of any gateway has got.
+        inherited: The sessions that the last gateway has left logged on, until their end is in the log.
         is_leaving: Whether the gateway is about to give up its role, and so admits nobody.
         counts: Events that the log does not show, by session and kind; those of no session have an empty name.
         last_events: Why each session's last connection was refused or has ended, with the wall clock.
@@ -74,6 +75,7 @@ class Acceptor:
         self.waiting: dict[Connection, None] = {}
         self.delivered_below: dict[str, int] = {}
         self.unwritten: dict[str, int] = {}
+        self.inherited: set[str] = set()
         self.is_leaving = False
         self.counts: Counter[tuple[str, str]] = Counter()
         self.last_events: dict[str, tuple[int, str]] = {}
@@ -105,12 +107,15 @@ class Acceptor:
                 connection.on_entry(entry)
                 self._written[connection] = None
             is_away = connection is None or not session.is_logged_on
-            if is_away and self._role_epoch and entry[3] not in SESSION_CODES:
+            is_probe = session.name in self.inherited and entry[3] == HEARTBEAT
+            if is_away and self._role_epoch and (entry[3] not in SESSION_CODES or is_probe):
                 self.unwritten[session.name] = entry[0]
 
     def on_record(self, record: Record) -> None:
         """Let the connection of a session follow a record."""
         self.publisher.on_record(record)
+        if isinstance(record, Left | Removed):
+            self.inherited.discard(record.name)
         if isinstance(record, Removed):
             self.store.remove(record.name)
             self.delivered_below.pop(record.name, None)
@@ -183,6 +188,8 @@ class Acceptor:
         if role_epoch != self._role_epoch:
             self._role_epoch = role_epoch
             self.unwritten = {name: it.unwritten for name, it in self.state.sessions.items() if it.unwritten}
+            logged_on = {name for name, it in self.state.sessions.items() if it.is_logged_on}
+            self.inherited = logged_on - self.connections.keys()
             self.publisher.settle()
             self.halts.forget()
         is_lacking = self.state.doubts or any(files.trouble for files in self.store.days.values())

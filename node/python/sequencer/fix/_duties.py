@@ -14,6 +14,7 @@ import msgspec
 from sequencer._problems import Step
 from sequencer._records._starts import FENCE_CLUSTER_VERSION
 from sequencer.client import Restore
+from sequencer.fix import _records as records
 from sequencer.fix._dictionary import dropped
 from sequencer.fix._facts import SessionState
 from sequencer.fix._records import Agreed, Check, Hold, Left, Mark, NewDay, Remainder
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor
 
 _LOG = logging.getLogger(__name__)
+HEARTBEAT: Final = b"0"
 CHECK_EVERY_NS: Final = 10**9
 _OLDER_FILE: Final = (
     "the log keeps the terms of a newer file. Copy that file to this gateway, or save this one again"
@@ -259,6 +261,10 @@ class Duties:
         acceptor, name = self._acceptor, session.name
         if session.is_logged_on:
             if acceptor.publisher.is_idle(name):
+                if name in acceptor.inherited and name not in acceptor.unwritten and session.unsent.entries:
+                    # Nobody knows which reports the last gateway has written. This number, which no connection gets,
+                    # makes the counterparty ask for all that it lacks, and no proof counts before it has.
+                    acceptor.publisher.publish(records.Step(name, 0, "plain", 0, 0, b"", ((HEARTBEAT, b""),)))
                 acceptor.publisher.publish(Left(name))
         elif (
             (grace_s := self.pending_grace_s(session)) is not None

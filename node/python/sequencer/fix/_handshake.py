@@ -141,7 +141,8 @@ class Handshake(asyncio.Protocol):
     def _passing_obstacle(self, party: Party) -> str:
         acceptor, name = self._acceptor, self._name
         session = acceptor.state.sessions.get(name)
-        if acceptor.is_leaving or name in acceptor.connections or not acceptor.publisher.is_idle(name):
+        is_taken = name in acceptor.connections or name in acceptor.inherited
+        if acceptor.is_leaving or is_taken or not acceptor.publisher.is_idle(name):
             return "the gateway cannot write to the log"
         if session is None or not acceptor.duties.has_terms(party, session):
             return "the log does not have the terms of this gateway's configuration. Save that file again"

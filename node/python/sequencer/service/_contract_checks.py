@@ -10,8 +10,8 @@ import math
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
+from sequencer._problems import as_sentences
 from sequencer.catalogue.contract import (
-    CLIENTS,
     conflicts,
     is_unchanged,
     lost_fields,
@@ -30,7 +30,6 @@ _AGAIN_S: Final = 0.1
 _BEHIND_ALL_PARTS: Final = 2**64 - 1
 _LISTED_MAX: Final = 32
 """Number of conflicts in a report, whose size is limited."""
-_KEEP: Final = "Run code that keeps the field."
 _OTHER_WAY: Final = "Or promote it as a higher version, for which you can accept the conflict."
 
 
@@ -87,8 +86,10 @@ class ContractChecks:
         trouble = ""
         if check is not None and check.conflicts:
             first = check.conflicts[0]
-            advice = _KEEP if first.is_dropped and first.other == CLIENTS else first.advice
-            trouble = f"This code may not answer yet, because {first.text}. {advice} {_OTHER_WAY}"
+            trouble = (
+                f"This code may not answer yet, because {first.text}. {as_sentences(first.steps_for_build)}"
+            )
+            trouble += "" if first.is_dropped else f" {_OTHER_WAY}"
         return self._note(trouble) and check is not None
 
     def permits_first(self, version: int) -> bool:

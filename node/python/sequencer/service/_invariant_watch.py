@@ -4,6 +4,7 @@ A check follows each change of the state, as far as a budget of its own allows. 
 off for long, and it delays none of them. `_violations` halts the replica at the report.
 """
 
+import faulthandler
 import logging
 import math
 from typing import Final
@@ -35,6 +36,7 @@ _FAILED_S: Final = 60.0
 """Rest after a copy that has ended early, for instance without memory."""
 _OVERDUE_S: Final = 30.0
 """A check that runs this long goes on, but may never end."""
+_STANDARD_ERROR: Final = 2
 
 
 class InvariantWatch:
@@ -110,9 +112,14 @@ class InvariantWatch:
         def work(outcome: CopyOutcome) -> None:
             outcome.result = msgspec.json.encode(kernel.violations()).decode()
 
+        def work_in_copy(outcome: CopyOutcome) -> None:
+            # The traceback names an invariant that does not end, and has no values.
+            faulthandler.dump_traceback_later(_OVERDUE_S, file=_STANDARD_ERROR)
+            work(outcome)
+
         if self._environment.forks and kernel.has_invariants:
             began_s = thread_cpu_s()
-            if not self._copies.run(kernel.position, work):
+            if not self._copies.run(kernel.position, work_in_copy):
                 self._checked, self._has_failed = None, True
             self._pause_s = thread_cpu_s() - began_s - _SMALL_PAUSE_S
         else:

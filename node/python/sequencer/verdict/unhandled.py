@@ -102,7 +102,8 @@ def find_waiting_code(service: ServiceStatus) -> Problem | None:
         f"({', '.join(map(str, numbers))}), because {first.text}."
     )
     facts = {"service": service.name, "replicas": numbers, "other": first.other}
-    return Problem("code_waits", text, facts, first.steps)
+    facts |= {"dropped": first.field} if first.is_dropped else {}
+    return Problem("code_waits", text, facts, first.steps_for_build)
 
 
 def _find_waiting_check(service: ServiceStatus) -> Problem | None:
@@ -205,9 +206,13 @@ def _describe_unchecked(service: ServiceStatus, active: Iterable[ReplicaReport])
     )
     steps = (
         Step(
-            "Look at the log of the replica. A check needs memory for a copy of the process; it is repeated by itself."
+            "Look at the log of the replica: it has the cause, or the traceback of an invariant that does not end."
         ),
-        Step("To check the invariants elsewhere", "replay", (service.name,)),
+        Step(
+            "If the replica lacks the memory for a copy of its process, check elsewhere",
+            "replay",
+            (service.name,),
+        ),
     )
     return Problem("invariants_unchecked", text, {"service": service.name, "replicas": replicas}, steps)
 

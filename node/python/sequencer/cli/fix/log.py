@@ -145,7 +145,8 @@ def log(
         messages = messages if last is None else deque(messages, last)
     else:
         try:
-            messages = gateways.admin(options).log(name, wanted, last=last or _LAST, previous=previous)
+            found = gateways.admin(options).log(name, wanted, last=last or _LAST, previous=previous)
+            messages = _noting_gaps(found, gaps)
         except RefusedError as error:
             # Unlike other streams, this one has the refusal as a line.
             if output is Output.JSON:
