@@ -8,6 +8,8 @@ import dataclasses
 import errno
 import os
 import random
+import signal
+from unittest.mock import Mock
 
 import pytest
 from sequencer._problems import problem_of
@@ -15,12 +17,13 @@ from sequencer._records._switch_records import Converted, InvariantsChecked, Vio
 from sequencer.errors import FailedError
 from sequencer.monitoring import Check, Verdict, diagnose
 from sequencer.replay import ClusterLog, Replayer
-from sequencer.service import Mode
+from sequencer.service import Mode, _invariant_watch
 from sequencer.state_machine import StateMachine, handles, invariant, migrates, on_timer
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Balance, Deposit
 from support.machines.strict_till import admin_of, answers, codes, wait_for_answers
 from support.machines.switching_bank import SwitchingBank
+from support.processes.dev_cluster import wait_for
 
 BUG, CORRECTION, LATE_BUG = 13, 0, 17
 ADDS_UP = "Till.adds_up"
@@ -202,6 +205,30 @@ def test_a_check_without_a_result_is_unknown_to_doctor_until_one_succeeds(make_b
     assert verdicts["invariants_unchecked"] is Verdict.UNKNOWN and not found.is_healthy
     bank.cluster.run(65)
     assert not codes(till)
+
+
+def test_the_log_names_an_invariant_that_does_not_end(make_bank, monkeypatch):
+    here = os.getpid()
+
+    def endless(_kernel):
+        while os.getpid() != here:
+            signal.pause()
+        return []
+
+    def look():
+        bank.cluster.run(0.5)
+        return next((call.kwargs["extra"]["facts"] for call in warning.mock_calls if call.kwargs), None)
+
+    bank, _ = make_bank()
+    watch, warning = bank.replicas[10].host.invariants, Mock()
+    monkeypatch.setattr(_invariant_watch, "_OVERDUE_S", 0.01)
+    monkeypatch.setattr(_invariant_watch._LOG, "warning", warning)
+    monkeypatch.setattr(watch, "_environment", dataclasses.replace(watch._environment, forks=True))
+    monkeypatch.setattr(type(watch._follower.kernel), "violations", endless)
+    bank.deposit(1)
+    assert wait_for(look, "the warning") == {"runs": endless.__qualname__}
+    bank.cluster.run_until(lambda: watch.is_failing)
+    watch.close()
 
 
 def test_an_older_epoch_goes_on_with_a_finding(make_bank):

@@ -4,9 +4,13 @@ A check follows each change of the state, as far as a budget of its own allows. 
 off for long, and it delays none of them. `_violations` halts the replica at the report.
 """
 
-import faulthandler
 import logging
 import math
+import signal
+import traceback
+from itertools import takewhile
+from pathlib import Path
+from types import FrameType
 from typing import Final
 
 import msgspec
@@ -36,7 +40,7 @@ _FAILED_S: Final = 60.0
 """Rest after a copy that has ended early, for instance without memory."""
 _OVERDUE_S: Final = 30.0
 """A check that runs this long goes on, but may never end."""
-_STANDARD_ERROR: Final = 2
+_PACKAGE: Final = str(Path(__file__).parents[1])
 
 
 class InvariantWatch:
@@ -83,7 +87,10 @@ class InvariantWatch:
         """
         if self._copies.is_running:
             for outcome in self._copies.turn():
-                self._finish(outcome, now_s)
+                if outcome.is_final:
+                    self._finish(outcome, now_s)
+                else:
+                    _LOG.warning("an invariant has not ended", extra={"facts": {"runs": outcome.error}})
             # A result has moved that time.
             if now_s >= self._due_s + _OVERDUE_S and not self._has_failed:
                 self._has_failed = True
@@ -112,9 +119,15 @@ class InvariantWatch:
         def work(outcome: CopyOutcome) -> None:
             outcome.result = msgspec.json.encode(kernel.violations()).decode()
 
+        def tell_place(_: int, frame: FrameType | None) -> None:
+            codes = (one.f_code for one, _ in traceback.walk_stack(frame))
+            inner = takewhile(lambda one: one is not work.__code__, codes)
+            own = [one.co_qualname for one in inner if not one.co_filename.startswith(_PACKAGE)]
+            self._copies.tell(CopyOutcome(position=kernel.position, is_final=False, error=" in ".join(own)))
+
         def work_in_copy(outcome: CopyOutcome) -> None:
-            # The traceback names an invariant that does not end, and has no values.
-            faulthandler.dump_traceback_later(_OVERDUE_S, file=_STANDARD_ERROR)
+            signal.signal(signal.SIGALRM, tell_place)
+            signal.setitimer(signal.ITIMER_REAL, _OVERDUE_S)
             work(outcome)
 
         if self._environment.forks and kernel.has_invariants:

@@ -206,7 +206,7 @@ def _describe_unchecked(service: ServiceStatus, active: Iterable[ReplicaReport])
     )
     steps = (
         Step(
-            "Look at the log of the replica: it has the cause, or the traceback of an invariant that does not end."
+            "Look at the log of the replica: it has the cause, or the name of an invariant that does not end."
         ),
         Step(
             "If the replica lacks the memory for a copy of its process, check elsewhere",
