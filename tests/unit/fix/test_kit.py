@@ -392,8 +392,7 @@ def test_a_session_continues_through_the_events_of_memory_gateways():
             assert await asyncio.to_thread(trade, "b") == (4, 5, "b")
             await gateways.crash()
             number = 5
-            # The third one leaves another gap, unless the log has the first one by now.
-            assert await asyncio.to_thread(trade, "c") in ((6, 7, "c"), (7, 8, "c"))
+            assert await asyncio.to_thread(trade, "c") == (7, 8, "c")
 
     asyncio.run(test())
 

@@ -261,7 +261,7 @@ class Duties:
         acceptor, name = self._acceptor, session.name
         if session.is_logged_on:
             if acceptor.publisher.is_idle(name):
-                if name in acceptor.inherited and name not in acceptor.unwritten and session.unsent.entries:
+                if name in acceptor.inherited and session.unsent.entries:
                     # Nobody knows which reports the last gateway has written. This number, which no connection gets,
                     # makes the counterparty ask for all that it lacks, and no proof counts before it has.
                     acceptor.publisher.publish(records.Step(name, 0, "plain", 0, 0, b"", ((HEARTBEAT, b""),)))
