@@ -224,6 +224,14 @@ impl Model {
                 self.log = Some(log);
                 Ok(false)
             }
+            // The verification in the background has found a damaged header. The node ends, and opens its log again.
+            Err(StorageError::Corruption { offset: 0, .. }) if self.flips > 0 => {
+                drop(log);
+                if !self.stay_down {
+                    self.crash(false)?;
+                }
+                Ok(false)
+            }
             Err(error) => Err(format!("unexpected error: {error:?}")),
         }
     }

@@ -159,3 +159,28 @@ fn known_damage_is_read_again_although_a_snapshot_lies_behind_it() {
     assert!(model.not_clean > 2, "the log is damaged, and stays so");
     assert_eq!(model.found_later.get(), 0, "no opening began behind the damage");
 }
+
+/// A bit of a segment's header flips after the opening, and before the verification reaches it.
+#[test]
+fn a_header_that_is_damaged_behind_the_opening_is_reported() {
+    let steps = [
+        (0, 2260000527267601808),
+        (0, 4286244168262415435),
+        (89, 7811591534029115276),
+        (0, 2042159983117650888),
+        (0, 2552058),
+        (0, 6470108009026700772),
+        (100, 11779892492415950497),
+        (100, 4215586048758176909),
+        (81, 79662069194378274),
+        (0, 0),
+        (96, 0),
+        (93, 5267438746608692212),
+        (96, 0),
+    ];
+    let mut model = Model::new(2522707870826522842, Durability::Fsync, true);
+    for (kind, seed) in steps {
+        model.step(Step { kind, seed }).unwrap();
+    }
+    assert!(model.refused || model.not_clean > 0, "the next opening knows of the damage");
+}
