@@ -14,10 +14,10 @@ import msgspec
 from sequencer._problems import Step
 from sequencer._records._starts import FENCE_CLUSTER_VERSION
 from sequencer.client import Restore
-from sequencer.fix import _records as records
 from sequencer.fix._dictionary import dropped
 from sequencer.fix._facts import SessionState
 from sequencer.fix._records import Agreed, Check, Hold, Left, Mark, NewDay, Remainder
+from sequencer.fix._records import Step as SessionStep
 from sequencer.fix._setup import Party
 from sequencer.fix._status import is_open
 from sequencer.fix._terms import Terms
@@ -264,7 +264,7 @@ class Duties:
                 if name in acceptor.inherited and session.unsent.entries:
                     # Nobody knows which reports the last gateway has written. This number, which no connection gets,
                     # makes the counterparty ask for all that it lacks, and no proof counts before it has.
-                    acceptor.publisher.publish(records.Step(name, 0, "plain", 0, 0, b"", ((HEARTBEAT, b""),)))
+                    acceptor.publisher.publish(SessionStep(name, 0, "plain", 0, 0, b"", ((HEARTBEAT, b""),)))
                 acceptor.publisher.publish(Left(name))
         elif (
             (grace_s := self.pending_grace_s(session)) is not None
