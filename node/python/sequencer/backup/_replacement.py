@@ -121,8 +121,11 @@ def replacement_of(store: ObjectStore, cluster: str) -> str | None:
     except CorruptionError as error:
         data, damage = b"", error
     if data is not None and (number := _last_number(store, cluster)):
-        data = store.read(_name(cluster, number))
-    elif damage is not None:
+        try:
+            data, damage = store.read(_name(cluster, number)), None
+        except CorruptionError as error:
+            damage = error
+    if damage is not None:
         raise _damaged(damage)
     return None if data is None else _decode(data, store, cluster).by
 
