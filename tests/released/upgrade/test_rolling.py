@@ -9,7 +9,7 @@ import contextlib
 import pytest
 from released.build import CURRENT
 from released.late_member import join_after_a_trim
-from released.mixed_cluster import SERVICE, MixedCluster, run
+from released.mixed_cluster import SERVICE, MixedCluster, run, run_command
 from released.old_data import CLUSTER_VERSIONS, cluster_of, unpack
 from released.payers import PayerProcess
 from released.rollout import stop_replicas
@@ -19,6 +19,7 @@ from released.stores import Store
 from released.tellers import Tellers
 from sequencer import _native
 from sequencer.cli.exits import ExitCode
+from support.processes.dev_cluster import wait_for
 
 
 def upgrade_members(cluster, build, go_on):
@@ -32,6 +33,13 @@ def upgrade_members(cluster, build, go_on):
 
 def new_cluster(directory, released):
     return MixedCluster(directory, dict.fromkeys((1, 2, 3), released))
+
+
+def finalize(cluster):
+    """Return None while the leader waits for the archiver, and tells the user to try again."""
+    done = run_command(CURRENT, ["finalize", *cluster.admin_access])
+    assert done.returncode == ExitCode.OK or "(archiver_outdated)" in done.stderr, done.stderr
+    return done.returncode == ExitCode.OK or None
 
 
 def test_the_steps_of_the_guide_fail_no_request(tmp_path, released):
@@ -62,7 +70,7 @@ def test_the_steps_of_the_guide_fail_no_request(tmp_path, released):
         with store.copying(cluster, CURRENT):
             scene.payers.append(stack.enter_context(PayerProcess(cluster, "payer-3", CURRENT)))
             scene.wait_for_more()
-            run(CURRENT, "finalize", *cluster.admin_access)
+            wait_for(lambda: finalize(cluster), "the first report of the new archiver")
             assert cluster.admin(cluster.leader()).status().cluster_version == _native.CLUSTER_VERSION
             scene.wait_for_more()
             assert [one.stop() for one in gateways] == [ExitCode.OK] * 2
