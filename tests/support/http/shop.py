@@ -30,7 +30,7 @@ class Line(Struct, frozen=True):
 
 @message(schema=101)
 class Transfer(Struct, frozen=True):
-    """Moves money. The memo `later` delays the answer, `never` leaves it open, and `bug` fails."""
+    """Moves money. The memo `later` delays the answer, `never` leaves it open, `slow` computes, and `bug` fails."""
 
     request: Request
     source: str
@@ -87,6 +87,8 @@ class Shop(StateMachine, name="shop", atomic=True, on_error="refuse"):
         """Book it now, or soon."""
         if transfer.memo == "bug":
             raise KeyError(transfer.memo)
+        if transfer.memo == "slow":
+            sum(range(4_000_000))
         if transfer.cents > 1000:
             raise Reject(Refused("too much"))
         if transfer.memo == "later":

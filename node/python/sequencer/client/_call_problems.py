@@ -1,4 +1,4 @@
-"""Why a call has got no answer although its service is known: a halt, or the caller's own condition."""
+"""Why a call has got no answer although its service is known: a halt, overload, or the caller's own condition."""
 
 from sequencer._problems import Problem, Step
 from sequencer.client.halts import Halt
@@ -21,6 +21,16 @@ def halted(service: int | str, halt: Halt, position: Position, what: str) -> Pro
         "To see how it can continue", "service status", (service,) if isinstance(service, str) else ()
     )
     return Problem("service_halted", text, {"service": service, "halted_at": halt.position}, (step,))
+
+
+def overloaded(service: int | str, what: str, wait_s: float) -> Problem:
+    """Return the problem of a call of class `what` that is shed."""
+    text = (
+        f"Service {service} is about {wait_s:.1f} s behind, so {what} was not sent. An earlier attempt with the same "
+        "key may have run."
+    )
+    step = Step("Repeat the call later. Make fewer calls at once, or give them a longer `timeout_s`.")
+    return Problem("overloaded", text, {"service": service, "wait_s": wait_s}, (step,))
 
 
 def refused_by_where(answer: str) -> Problem:

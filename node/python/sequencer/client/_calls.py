@@ -19,6 +19,7 @@ import msgspec
 from sequencer._native import Client as NativeClient
 from sequencer._problems import Problem, Step
 from sequencer.client import _call_problems as problems
+from sequencer.client._overload import Backlog
 from sequencer.client.halts import Halt
 from sequencer.client.messages import (
     DECODING_ERRORS,
@@ -80,6 +81,7 @@ class Route:
 
     Attributes:
         native: The route as the native client takes it.
+        service_id: Id of the called service.
         services: The called service, and the other ones of its chain.
         names: The same, by their ids.
         checked: Stands for what the session has to check first: schema id and service ids, or `NO_CHECK`.
@@ -107,7 +109,7 @@ class Route:
         number, *others = map(_id_of, self.services)
         if len(others) > _THROUGH_MAX:
             raise RejectedError(f"`through` has {len(others)} services, but takes at most {_THROUGH_MAX}.")
-        self.names = {_id_of(one): one for one in self.services}
+        self.service_id, self.names = number, {_id_of(one): one for one in self.services}
         schemas = tuple(key[0] for key in self._decoders)
         self.native = (number, others) if others else number, schema_id, version, is_query, early, schemas
         self.checked = NO_CHECK if is_query else (schema_id, number, *others)
@@ -281,8 +283,8 @@ def route_of(
         return Route(service, kind, answer, is_query, early, through)
 
 
-Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None]"
-"""The future of a call, its route, its condition and its timeout."""
+Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None, str]"
+"""The future of a call, its route, its condition, its timeout and its caller."""
 
 
 class Calls:
@@ -293,6 +295,7 @@ class Calls:
 
     Attributes:
         waiting: By the number of the message.
+        backlogs: By the ids of the services that are behind.
     """
 
     def __init__(
@@ -305,6 +308,27 @@ class Calls:
         )
         """For each call, the newest input about which another service of its chain has sent a notice, and the error."""
         self.waiting: dict[int, Waiter] = {}
+        self.backlogs: dict[int, Backlog] = {}
+
+    def backlog_of(self, service: int) -> Backlog:
+        """Return the backlog of a service. A new one begins with the waiting calls."""
+        if (backlog := self.backlogs.get(service)) is None:
+            backlog = self.backlogs[service] = Backlog()
+            for number, (_, route, _, _, caller) in self.waiting.items():
+                if route.service_id == service:
+                    backlog.add(number, caller, self.front(number))
+        return backlog
+
+    def shed(self, route: Route, caller: str, timeout_s: float | None) -> None:
+        """Refuse a new call that its service would answer too late.
+
+        Raises:
+            NoAnswerError: It is shed.
+        """
+        backlog = None if route.is_query else self.backlogs.get(route.service_id)
+        if backlog and timeout_s and (wait_s := backlog.excess_wait_s(caller, timeout_s)):
+            problem = problems.overloaded(route.service, route.kind.__qualname__, wait_s)
+            raise problem.error(NoAnswerError, position=None, kind=problem.code, facts=problem.facts)
 
     def cancel(self, number: int) -> Position | None:
         """Stop waiting for an answer. Return the position of the message, if the call was waiting and knew it."""
@@ -318,7 +342,7 @@ class Calls:
 
     def on_halted(self, number: int, service: int, halt: Halt) -> None:
         """End a waiting call, because one of its services has halted in front of it."""
-        future, route, _, _ = self.waiting[number]
+        future, route, *_ = self.waiting[number]
         if (position := self.cancel(number)) is not None and not future.done():
             future.set_exception(route.halted(service, halt, position))
 
@@ -328,7 +352,7 @@ class Calls:
         for answer in answers:
             if (waiter := waiting.get(answer[0])) is None or waiter[0].done():
                 continue
-            future, route, where, _ = waiter
+            future, route, where, _, _ = waiter
             try:
                 if (result := route.read(answer, where)) is None:
                     if not answer[2]:
@@ -360,7 +384,10 @@ class Calls:
         """Handle the event `call_ended`."""
         if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():
             return
-        future, route, where, timeout_s = waiter
+        future, route, where, timeout_s, caller = waiter
+        if reason == "timed_out" and route.service_id not in self.backlogs:
+            # Its timeout is shorter than the time between two looks.
+            self.backlog_of(route.service_id).add(number, caller, position)
         if where is not None and where.refused and reason in ("timed_out", "passed"):
             how = f"The last output for the message at {position} has schema {last_schema}."
             if reason == "timed_out":
@@ -380,7 +407,7 @@ class Calls:
         """Handle the event `chain_ended`."""
         if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():
             return
-        future, route, where, timeout_s = waiter
+        future, route, where, timeout_s, _ = waiter
         cause, notice = self._notices.get(future, (position, None))
         # Until the called service has passed the message, it may still answer, whatever others say about it.
         is_stuck = (newest is None or newest[3] < cause) and (cause != position or not behind & 1)
@@ -395,7 +422,7 @@ class Calls:
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
         """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""
         for number in [number for number in self.waiting if first <= number < first + count]:
-            future, route, _, _ = self.waiting.pop(number)
+            future, route, *_ = self.waiting.pop(number)
             if not future.done():
                 future.set_exception(naming_service(error(number - first), route.service))
 

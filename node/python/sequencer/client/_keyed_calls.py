@@ -65,7 +65,7 @@ async def await_reply(
     if why := describe_unfit_payload(message, payload := route.encode(message)):
         # The service would send only a notice, which cannot speak for an earlier attempt.
         raise RejectedError(f"{type(message).__qualname__} was not sent: {why}.", kind="invalid_message")
-    found = await session._exchange(route, payload, None, timeout_s)
+    found = await session._exchange(route, payload, None, timeout_s, getattr(message, route.request).caller)
     reply, position = cast("tuple[Reply, Position]", found)
     if reply.state == "in_progress" and session._late_replies is not None:
         try:
@@ -76,6 +76,19 @@ async def await_reply(
         except SequencerError as error:
             raise route.unanswered(error, position) from error
     return reply, position
+
+
+async def publish_unless_behind(
+    session: "Session", service: int | str, message: msgspec.Struct, caller: str, timeout_s: float
+) -> None:
+    """Publish a command whose answer nobody waits for, and shed it like a call with this timeout.
+
+    Raises:
+        As `Session.call`.
+    """
+    route, state = _route_of(service, type(message)), session._standing
+    state.calls.shed(route, caller, timeout_s)
+    state.count_unanswered(route, caller, await session.publish(message))
 
 
 async def call_once(

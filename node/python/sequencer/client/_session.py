@@ -318,7 +318,8 @@ class Session:
         Raises:
             NotHandledError: The service has not handled the message, and never will. This is a `NoAnswerError`.
             NoAnswerError: No such answer arrived in time, or a named service has halted (`service_halted`). The
-                message may take effect nevertheless.
+                message may take effect nevertheless. Or the service is too far behind for this timeout (`overloaded`),
+                and the message was not sent.
             RejectedError: No such service is registered (`unknown_service`), or only other services handle the
                 message (`wrong_service`). Nothing was published. Or the key belongs to another request (`key_reused`).
             MisuseError: A class is not a message.
@@ -342,17 +343,19 @@ class Session:
             raise
         return result
 
-    async def _exchange(self, route: Route, payload: bytes, where: Where, timeout_s: float | None) -> object:
+    async def _exchange(
+        self, route: Route, payload: bytes, where: Where, timeout_s: float | None, caller: str = ""
+    ) -> object:
         """Publish the message of a call or a query, and wait for the result. Both clients use this method."""
-        started = self._standing.call_at_once(route, payload, where, timeout_s)
-        number, future = started or await self._call_in_turn(route, payload, where, timeout_s)
+        started = self._standing.call_at_once(route, payload, where, timeout_s, caller)
+        number, future = started or await self._call_in_turn(route, payload, where, timeout_s, caller)
         try:
             return await future
         finally:
             self._standing.calls.cancel(number)
 
     async def _call_in_turn(
-        self, route: Route, payload: bytes, where: Where, timeout_s: float | None
+        self, route: Route, payload: bytes, where: Where, timeout_s: float | None, caller: str = ""
     ) -> "tuple[int, asyncio.Future[Any]]":
         """Start a call behind earlier callers, after the check of its service, as soon as the window has room."""
         state, loop = self._standing, asyncio.get_running_loop()
@@ -373,7 +376,7 @@ class Session:
         except TimeoutError:
             raise route.timed_out(timeout_s, None) from None
         state.wake()
-        return number, state.expect_answer(number, route, where, timeout_s)
+        return number, state.expect_answer(number, route, where, timeout_s, caller)
 
     async def query(
         self,

@@ -11,8 +11,8 @@ from sequencer._native import Client as NativeClient
 from sequencer.client._calls import NO_CHECK, Calls, Route, Where
 from sequencer.client._class_check import ClassCheck
 from sequencer.client._driver import Driver
-from sequencer.client._halt_watch import watch_halts
 from sequencer.client._pending_acks import Flow, Pending
+from sequencer.client._slow_calls import watch_calls
 from sequencer.client._window_queue import WindowQueue
 from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, refusal_error
 from sequencer.errors import (
@@ -167,9 +167,15 @@ class SessionState:
         self._driver.wake()
 
     def call_at_once(
-        self, route: Route, payload: bytes, where: Where, timeout_s: float | None
+        self, route: Route, payload: bytes, where: Where, timeout_s: float | None, caller: str = ""
     ) -> "tuple[int, asyncio.Future[Any]] | None":
-        """Publish the message of a call, and return its number and its future; None if the call needs its turn."""
+        """Publish the message of a call, and return its number and its future; None if the call needs its turn.
+
+        Raises:
+            NoAnswerError: The call is shed.
+        """
+        if self.calls.backlogs:
+            self.calls.shed(route, caller, timeout_s)
         native = self._native
         if native is None or self.lent is not None or self.room.queued or route.checked not in self.checked:
             return None
@@ -181,7 +187,7 @@ class SessionState:
         except WindowFullError:
             return None
         is_alone = self._was_alone and not self.calls.waiting and not self.pending
-        future = self.expect_answer(number, route, where, timeout_s)
+        future = self.expect_answer(number, route, where, timeout_s, caller)
         if is_alone or not number % _BATCH_CALLS:
             self._driver.turn()
         else:
@@ -189,15 +195,26 @@ class SessionState:
         return number, future
 
     def expect_answer(
-        self, number: int, route: Route, where: Where, timeout_s: float | None
+        self, number: int, route: Route, where: Where, timeout_s: float | None, caller: str = ""
     ) -> "asyncio.Future[Any]":
         """Return a future for the result of a call that was just published."""
         future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
-        self.calls.waiting[number] = future, route, where, timeout_s
+        self.calls.waiting[number] = future, route, where, timeout_s, caller
         self.pending.expect_call(number)
+        if self.calls.backlogs and (backlog := self.calls.backlogs.get(route.service_id)):
+            backlog.add(number, caller)
         if self._watching is None or self._watching.done():
-            self._watching = self._loop.create_task(watch_halts(self.calls, self.command))
+            self._watch()
         return future
+
+    def count_unanswered(self, route: Route, caller: str, position: Position) -> None:
+        """Count a published message like a call, although nobody waits for its answer."""
+        self.calls.backlog_of(route.service_id).add(-position, caller, position)
+        if self._end is None and (self._watching is None or self._watching.done()):
+            self._watch()
+
+    def _watch(self) -> None:
+        self._watching = self._loop.create_task(watch_calls(self.calls, self.pending, self.command))
 
     def lend(self, adopt: Callable[[int, Any], None]) -> bool:
         """Stop polling and allow direct calls, unless something is in progress. Return whether the client is lent.
@@ -206,7 +223,7 @@ class SessionState:
             adopt: Continues a direct call that is open when the client is taken back; takes its number and its token.
         """
         is_busy = self.pending or self.calls.waiting or self.room.queued or self._is_closing or self._commands
-        if self._native is not None and not is_busy:
+        if self._native is not None and not (is_busy or self.calls.backlogs):
             self._driver.pause()
             self._native.lend()
             self.lent, self._adopt = self._native, adopt
@@ -280,7 +297,9 @@ class SessionState:
 
     def _on_event(self, event: "NativeEvent") -> None:
         match event:
-            case ("admitted", _, _, positions):
+            case ("admitted", first, _, positions):
+                for backlog in self.calls.backlogs.values():
+                    backlog.place(first, positions)
                 self.pending.acknowledge(positions)
             case ("calls_answered", answers):
                 # fault: only-the-last-calls-survive-a-reconnect/1

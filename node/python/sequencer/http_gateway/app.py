@@ -163,7 +163,9 @@ class Gateway:
         message = inputs.make(given, in_url, Request(key, caller.name, caller.roles, digest))
         if route.kind == "query":
             return self._result(route, await self._cluster.query(route.service, message))
-        if (answer := await self._cluster.command(route.service, message, has_key=bool(key))) is None:
+        if (
+            answer := await self._cluster.command(route.service, message, caller.name, has_key=bool(key))
+        ) is None:
             return STATUS_WITHOUT_ANSWER, b""
         return self._result(route, answer)
 

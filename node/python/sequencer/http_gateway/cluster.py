@@ -21,7 +21,7 @@ from sequencer.catalogue.contract import deployed_as
 from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Part, declaration_digest
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
-from sequencer.client._keyed_calls import await_reply
+from sequencer.client._keyed_calls import await_reply, publish_unless_behind
 from sequencer.client._replaced import wait_while_replaced
 from sequencer.client.declaring import Candidate
 from sequencer.client.messages import encode_message
@@ -159,7 +159,7 @@ class Cluster:
                 self._session = await self.client.open_session(self._new_name())
             return self._session
 
-    async def command(self, service: str, message: Struct, *, has_key: bool) -> Content | None:
+    async def command(self, service: str, message: Struct, caller: str, *, has_key: bool) -> Content | None:
         """Publish a command, and return its answer or its notice. Without a key, return None once it is committed.
 
         Raises:
@@ -179,12 +179,16 @@ class Cluster:
                         reply, _ = await await_reply(session, service, message, max(until_s - now(), 0.001))
                         break
                     async with asyncio.timeout_at(until_s):
-                        await session.publish(message)
+                        await publish_unless_behind(session, service, message, caller, self._timeout_s)
                     return None
                 if now() >= until_s:
                     raise TimeoutError
         except (SequencerError, TimeoutError) as error:
             advice = "Repeat the request" + " with the same Idempotency-Key" * has_key
+            if getattr(error, "kind", "") == "overloaded":
+                raise self._refusal(
+                    error, "overloaded", f"The service is behind. {advice}, later."
+                ) from error
             raise self._refusal(error, "unknown_result", f"The result is unknown. {advice}.") from error
         if reply.answer is None:
             raise Refusal(reply.state, _REPLIES[reply.state])

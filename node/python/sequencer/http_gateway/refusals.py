@@ -22,6 +22,7 @@ STATUSES: Final = {
     "unexpected_answer": 500,
     "in_progress": 503,
     "unknown_result": 503,
+    "overloaded": 503,
     "unavailable": 503,
     "inactive": 503,
 }

@@ -39,11 +39,13 @@ pub(crate) fn answer(
             json!({"replicas": queries.agreements(core, key.parse().map_err(|_| Refusal::UnknownTopic)?)})
         }
         "halt" => {
-            let halt = queries.halt_of(core, key.parse().map_err(|_| Refusal::UnknownTopic)?);
+            let id = key.parse().map_err(|_| Refusal::UnknownTopic)?;
+            let halt = queries.halt_of(core, id);
+            let reached = core.ledger().service(id).map(|it| it.last_cause.max(it.progress.applied));
             // The reason may quote the message of another client.
             let describe =
                 |(at, reason)| json!({"position": at, "reason": if reads_all { reason } else { "" }});
-            json!({"halt": halt.map(describe)})
+            json!({"halt": halt.map(describe), "reached": reached})
         }
         "catalogue" | "inputs" => {
             let from = key.parse().map_err(|_| Refusal::UnknownTopic)?;
