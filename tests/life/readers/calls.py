@@ -18,7 +18,7 @@ from sequencer.types import FrameKind
 DEADLINE_S = 6.0
 _CLOCK_S = 0.25
 """A heartbeat of the leader, by which the host's time of the log may lag."""
-DONE, UNKNOWN = 302, 303
+DONE, UNKNOWN, UNTRIED = 302, 303, 304
 
 
 @message(schema=DONE)
@@ -35,13 +35,20 @@ class Unknown(msgspec.Struct, frozen=True):
     number: int
 
 
+@message(schema=UNTRIED)
+class Untried(msgspec.Struct, frozen=True):
+    """It has got no request, and will get none."""
+
+    number: int
+
+
 class Calling(Reader):
     """Calls the provider."""
 
     concurrency = 8
     timeout_s = 15.0
 
-    @handles(Paid, deadline=timedelta(seconds=DEADLINE_S), unknown=Unknown)
+    @handles(Paid, deadline=timedelta(seconds=DEADLINE_S), unknown=Unknown, untried=Untried)
     async def paid(self, paid, delivery) -> Done:
         """Make one attempt, which the history checks."""
         history, cluster, process = self.config
@@ -49,6 +56,7 @@ class Calling(Reader):
         history.check(late_s <= _CLOCK_S, "no attempt begins late", f"{paid} by {late_s} s")
         history.check(not cluster.is_inactive_copy, "a copy has no effects", f"{paid}")
         history.running[process] += 1
+        history.tried.add((cluster, delivery.position))
         try:
             history.check(history.running[process] <= self.concurrency, "concurrency is a limit", f"{paid}")
             if paid.flaw and not target.is_mended:
@@ -66,7 +74,8 @@ class CallsHistory(History):
     def __init__(self, ground):
         super().__init__(ground)
         self.charged, self.hangs, self.running, self.broken = set(), {}, Counter(), []
-        for schema in (DONE, UNKNOWN):
+        self.tried = set()
+        for schema in (DONE, UNKNOWN, UNTRIED):
             register_schema(self.cluster, schema)
         self.cluster.founded = len(self.cluster.frames)
 
@@ -88,6 +97,17 @@ class CallsHistory(History):
         done = {number for number, schemas in self._results(self.cluster).items() if schemas == {DONE}}
         missing = set(range(first + 1, self.numbers + 1)) - done
         require(not missing, "a healthy call gets its result", f"{sorted(missing)}")
+        # All places hang beyond the deadline, so the other requests get none.
+        first = self.numbers
+        self.hangs = dict.fromkeys(range(first + 1, first + 100), DEADLINE_S + 1)
+        while self.numbers <= first + Calling.concurrency:
+            await self.pay(dice_of(self.numbers))
+        await asyncio.sleep(DEADLINE_S + 3)
+        last = self._results(self.cluster).get(self.numbers)
+        right = {UNTRIED if len(self.cluster.family) == 1 else UNKNOWN}
+        require(
+            last == right, "a call without a place is untried, unless a restore may have lost it", f"{last}"
+        )
 
     async def hang(self, dice):
         """Let the provider take its time for some requests, also beyond the deadline and the timeout."""
@@ -122,10 +142,13 @@ class CallsHistory(History):
         for frame in cluster.frames:
             if (paid := cluster.paid.get(frame.at)) is not None and paid.flaw != "decoder":
                 waiting[frame.at] = paid
-            elif frame.kind == FrameKind.MESSAGE and frame.schema_id in (DONE, UNKNOWN):
+            elif frame.kind == FrameKind.MESSAGE and frame.schema_id in (DONE, UNKNOWN, UNTRIED):
                 number, paid = msgspec.msgpack.decode(frame.payload)["number"], cluster.paid.get(frame.cause)
                 require(paid and paid.number == number, "a result has its request as cause", f"{frame}")
-                require(frame.schema_id == UNKNOWN or number in self.charged, "results are true", f"{paid}")
+                require(frame.schema_id != DONE or number in self.charged, "results are true", f"{paid}")
+                if frame.schema_id == UNTRIED:
+                    self.ground.counts["untried calls"] += 1
+                    require((cluster, frame.cause) not in self.tried, "untried is true", f"{paid}")
                 is_late = frame.schema_id == DONE and found.get(number) == {UNKNOWN}
                 self.ground.counts["late results"] += is_late
                 found.setdefault(number, set()).add(frame.schema_id)

@@ -79,6 +79,7 @@ MUTATIONS = {
     "deadline-counts-from-the-delivery": Mutation(replace("_ + deadline - _", "deadline"), hint=8),
     "refused-result-is-dropped": Mutation(returns(None), hint=15, needs="full_log"),
     "calls-have-no-limit": Mutation(omit(), hint=8, needs="hang"),
+    "untried-forgets-earlier-instances": Mutation(always(True), hint=8, needs="hang"),
     # Keys.
     "outputs-of-one-cause-share-a-key": Mutation(
         replace("_ if is_output else 0", "1 if is_output else 0"), hint=1, needs="pay"

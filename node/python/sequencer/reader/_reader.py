@@ -19,7 +19,7 @@ Result = TypeVar("Result")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 DEADLINES: Final = "__sequencer_deadlines__"
-"""Attribute of a handler: its `deadline` and its `unknown`, by message class."""
+"""Attribute of a handler: its `deadline`, `unknown` and `untried`, by message class."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -63,7 +63,11 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
 
 
 def handles(
-    message: type[Msg], *, deadline: timedelta | None = None, unknown: type[msgspec.Struct] | None = None
+    message: type[Msg],
+    *,
+    deadline: timedelta | None = None,
+    unknown: type[msgspec.Struct] | None = None,
+    untried: type[msgspec.Struct] | None = None,
 ) -> Callable[[Callable[[R, Msg, Delivery], Result]], Callable[[R, Msg, Delivery], Result]]:
     """Mark the method of a reader that handles a message: `async def method(self, message, delivery) -> None`.
 
@@ -75,10 +79,11 @@ def handles(
             none afterwards.
         unknown: Message that the host publishes if there is no result by then. Its fields are copied from the handled
             message, by name. The call may have happened, and its result may still follow.
+        untried: Message that the host publishes in its place if it can prove that no attempt has begun, or will.
     """
     given: object = deadline
     is_valid = isinstance(given, timedelta) and given > timedelta(0) and unknown is not None
-    if not is_valid and (deadline, unknown) != (None, None):
+    if not is_valid and (deadline, unknown, untried) != (None, None, None):
         text = "write both `deadline` and `unknown`, as in `deadline=timedelta(seconds=30), unknown=ChargeUnknown`"
         raise MisuseError(text, path="@handles")
     # It is the same mark as for state machines, with other types.
@@ -87,7 +92,7 @@ def handles(
     def decorate(method: Callable[[R, Msg, Delivery], Result]) -> Callable[[R, Msg, Delivery], Result]:
         marker(method)
         if is_valid:
-            vars(method).setdefault(DEADLINES, {})[message] = deadline, unknown
+            vars(method).setdefault(DEADLINES, {})[message] = deadline, unknown, untried or unknown
         return method
 
     return decorate
@@ -113,7 +118,7 @@ class Reader:
     Class attributes:
         config_type: Struct with the fields of the configuration; None for no configuration.
         start: Where a new reader begins: `now` means its first deployment, and `beginning` the start of the log.
-        attempts: Number of failures of one message after which the reader stops.
+        attempts: Number of failures of one message after which the reader stops; not for handlers with a `deadline`.
         timeout_s: Longest time for a handler, or for a transaction of a sink.
         concurrency: For handlers with a `deadline`: number of calls at once. Above 1, they have no order.
 

@@ -20,18 +20,20 @@ class Call(NamedTuple):
     Attributes:
         method: Its name.
         results: The classes in its return annotation.
-        copied: The fields that `unknown` takes from the request.
+        untried: `unknown`, unless the handler names another class.
     """
 
     method: str
     deadline_ns: int
     results: tuple[type[msgspec.Struct], ...]
     unknown: type[msgspec.Struct]
-    copied: tuple[str, ...]
+    untried: type[msgspec.Struct]
 
-    def unknown_for(self, request: msgspec.Struct) -> msgspec.Struct:
+    def unknown_for(self, request: msgspec.Struct, *, is_untried: bool = False) -> msgspec.Struct:
         """Return the message which says that a request has had no result in time."""
-        return self.unknown(**{name: getattr(request, name) for name in self.copied})
+        kind = self.untried if is_untried else self.unknown
+        copied = set(kind.__struct_fields__).intersection(request.__struct_fields__)
+        return kind(**{name: getattr(request, name) for name in copied})
 
     def checked(self, result: object) -> msgspec.Struct:
         """Return what the handler has returned.
@@ -71,7 +73,9 @@ def calls_of(cls: type[Reader]) -> dict[int, Call]:
 
 def results_of(cls: type[Reader]) -> list[type[msgspec.Struct]]:
     """Return all messages that the host of a reader may publish. Raises as `calls_of`."""
-    return list({one: None for call in calls_of(cls).values() for one in (*call.results, call.unknown)})
+    return list(
+        {one: None for call in calls_of(cls).values() for one in (*call.results, call.unknown, call.untried)}
+    )
 
 
 def _call(cls: type[Reader], request: type[msgspec.Struct], name: str, mark: Any) -> Call:  # noqa: ANN401  # or None
@@ -88,7 +92,13 @@ def _call(cls: type[Reader], request: type[msgspec.Struct], name: str, mark: Any
         raise MisuseError(f"{error}; define or import the name at run time too", path=path) from error
     if not all(map(is_message, results)):
         raise MisuseError("annotate the messages that it returns, as in `-> Charged | Declined`", path=path)
-    deadline, unknown = mark
+    deadline, unknown, untried = mark
+    for one in (unknown, untried):
+        _check_copy(request, one, path)
+    return Call(path, duration_ns(deadline), results, unknown, untried)
+
+
+def _check_copy(request: type[msgspec.Struct], unknown: type[msgspec.Struct], path: str) -> None:
     schema_of(unknown, path)
     fields = msgspec.structs.fields(unknown)
     if missing := [one.name for one in fields if one.required and one.name not in request.__struct_fields__]:
@@ -96,5 +106,3 @@ def _call(cls: type[Reader], request: type[msgspec.Struct], name: str, mark: Any
             f"{unknown.__qualname__} gets its fields from {request.__qualname__}, which lacks `{missing[0]}`"
         )
         raise MisuseError(f"{text}; rename the field, or give it a default", path=path)
-    copied = tuple(one.name for one in fields if one.name in request.__struct_fields__)
-    return Call(f"{cls.__qualname__}.{name}", duration_ns(deadline), results, unknown, copied)

@@ -1,6 +1,7 @@
 """Delivers to a reader whose handlers return results: several calls at once, each with a deadline.
 
-1. Each request gets a task, which waits for one of `concurrency` places, and then starts the attempts.
+1. Each request gets a task, which waits for one of `concurrency` places, and then starts the attempts. If the
+   wait has left it too little time, it passes the place on.
 2. The attempts publish their result, with the request as its cause. If there is none at the deadline, or no further
    attempt may begin, the task publishes the message `unknown`. An attempt that still runs may publish later.
 3. The work of the turn waits for the tasks in the order of the log, and moves the cursor behind them.
@@ -8,11 +9,15 @@
 Invariants:
 - The cursor passes a request only when the log has a result or `unknown` for it, and for all earlier requests.
 - No attempt begins after the deadline, which counts from the request's time in the log.
+- `untried` is published only if no instance has begun an attempt, and none will. So the request must be newer than
+  anything that an earlier instance may act on, and the leader's own clock must have passed the deadline. A restored
+  cluster has no such proof: the lost history may have made the call, for an earlier attempt of the same command.
 """
 
 import asyncio
 import contextlib
 import logging
+from collections import defaultdict, deque
 from collections.abc import Coroutine
 from typing import Any, Final
 
@@ -34,7 +39,7 @@ from sequencer.reader.dispatch import Handler, Pass
 from sequencer.reading._backlog import Backlog
 from sequencer.reading._delivering import Deliverer
 from sequencer.reading._remedies import Work, asked_wait_s, is_outage, repeated, unpublished
-from sequencer.reading._turn import Turn, TurnOver
+from sequencer.reading._turn import POLL_S, Turn, TurnOver
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, SCHEMA_ID
 
@@ -42,6 +47,7 @@ _LOG = logging.getLogger(__name__)
 _WAITING_MAX: Final = 1024
 """Requests whose tasks wait for a place, or for the commit of their result."""
 _BACKOFF_S: Final = (0.1, 5.0)
+_DURATIONS_MAX: Final = 32
 
 
 class CallDeliverer(Deliverer):
@@ -83,6 +89,10 @@ class _Flight:
         self._next = 0
         """Index of the next request without a task, among all that the backlog has had."""
         self._is_ended = False
+        self._durations: defaultdict[Call, deque[float]] = defaultdict(lambda: deque(maxlen=_DURATIONS_MAX))
+        """Seconds of the last attempts with a result."""
+        # An instance that has lost the role begins attempts for at most half of its timeout.
+        self._alone_ns = turn.log_time_ns + round(turn.settings.timeout_s * 1e9)
 
     async def prepare(self) -> None:
         """Learn how the services read the results, and begin."""
@@ -145,17 +155,37 @@ class _Flight:
             if item[AT] in turn.facts.skips:
                 return
             raise
+        # fault: untried-forgets-earlier-instances
+        is_untried = call.untried is not call.unknown and delivery.timestamp_ns > self._alone_ns
         if (left_s := self._left_s(call, delivery)) > 0:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(left_s):
-                    # fault: calls-have-no-limit
-                    await self._places.acquire()
-                    if await asyncio.shield(self._spawn(self._try(call, handler, request, delivery))):
-                        return
+                    if await self._take_place(call, delivery):
+                        is_untried = False
+                        if await asyncio.shield(self._spawn(self._try(call, handler, request, delivery))):
+                            return
+        is_untried &= delivery.position not in turn.facts.skips and not turn.facts.restores
+        while is_untried and turn.facts.now_ns < delivery.timestamp_ns + call.deadline_ns:  # noqa: ASYNC110  # the turn polls the leader
+            await asyncio.sleep(POLL_S)
         # fault: timeout-gives-no-result
-        await self._publish(call.unknown_for(request), delivery)
+        await self._publish(call.unknown_for(request, is_untried=is_untried), delivery)
         turn.counts["unknown_results"] += 1
-        _LOG.warning("the result of a call is unknown", extra={"facts": {"position": delivery.position}})
+        _LOG.warning("a call has no result", extra={"facts": {"position": delivery.position}})
+
+    async def _take_place(self, call: Call, delivery: Delivery) -> bool:
+        """Wait for a place, and return whether an attempt may still end in time.
+
+        A request that finds a free place always gets it. So a provider that was slow is tried again.
+        """
+        must_wait = self._places.locked()
+        # fault: calls-have-no-limit
+        await self._places.acquire()
+        if must_wait and (durations := sorted(self._durations[call])):
+            slow_s = durations[len(durations) * 9 // 10]
+            if self._left_s(call, delivery) < min(2 * slow_s, (slow_s + call.deadline_ns / 1e9) / 2):
+                self._places.release()
+                return False
+        return True
 
     def _left_s(self, call: Call, delivery: Delivery) -> float:
         """Return the time in which an attempt may begin."""
@@ -177,20 +207,21 @@ class _Flight:
     async def _attempts(
         self, call: Call, handler: Handler, request: msgspec.Struct, delivery: Delivery
     ) -> msgspec.Struct | None:
-        turn, backoff, failures = self._turn, Backoff(*_BACKOFF_S), 0
-        while failures < self._reader.attempts:
+        turn, backoff, now = self._turn, Backoff(*_BACKOFF_S), asyncio.get_running_loop().time
+        while True:
             await turn.confirm_if_old()
             if self._left_s(call, delivery) <= 0:
                 break
             try:
                 # A webhook tells the attempts apart by this object.
-                attempt = msgspec.structs.replace(delivery)
+                attempt, began_s = msgspec.structs.replace(delivery), now()
                 async with asyncio.timeout(self._reader.timeout_s):
-                    return call.checked(await self._caller.handle(handler, request, attempt))
+                    result = call.checked(await self._caller.handle(handler, request, attempt))
+                self._durations[call].append(now() - began_s)
+                return result
             except StopReading:
                 raise
             except Exception as error:  # noqa: BLE001  # the handler is the user's
-                failures += not is_outage(error)
                 work = Work() if is_outage(error) else Work(1, delivery.position, type(request).__qualname__)
                 wait_s = max(backoff.take(), asked_wait_s(error))
                 turn.note_failure(repeated(turn.settings.name, error, work), error, delivery.position, wait_s)
