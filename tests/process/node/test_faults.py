@@ -129,7 +129,7 @@ def fill_disk(path: Path) -> None:
 
 
 @pytest.mark.parametrize("reserve_bytes", [4 * MIB, 0], ids=["reserve", "no room at all"])
-def test_a_full_disk_of_the_leader(tmp_path: Path, reserve_bytes: int) -> None:
+def test_a_full_leader_hands_over_and_a_full_majority_refuses(tmp_path: Path, reserve_bytes: int) -> None:
     with contextlib.ExitStack() as stack:
         try:
             for node in (1, 2, 3):
@@ -140,15 +140,20 @@ def test_a_full_disk_of_the_leader(tmp_path: Path, reserve_bytes: int) -> None:
         cluster = stack.enter_context(Cluster(tmp_path, limits=limits))
         load = stack.enter_context(Load(cluster))
         leader = cluster.leader()
-        filler = data_path(tmp_path, leader) / "filler"
-        fill_disk(filler)
+        fill_disk(filler := data_path(tmp_path, leader) / "filler")
+        heir = wait_for(lambda: None if (now := cluster.leader()) == leader else now, "another leader")
+        load.wait_for_more()
+        before = [len(one.told.refused) for one in load.publishers]
+        fill_disk(second := data_path(tmp_path, heir) / "filler")
 
         def look() -> bool | None:
             load.check()
-            return True if all(len(one.told.refused) > 100 for one in load.publishers) else None
+            counts = zip(load.publishers, before, strict=True)
+            return True if all(len(one.told.refused) > count + 100 for one, count in counts) else None
 
         wait_for(look, "refusals for each publisher")
         filler.unlink()
+        second.unlink()
         load.wait_for_more()
         load.finish(f"a full disk of the leader, reserve {reserve_bytes}", may_refuse=True)
         for publisher in load.publishers:

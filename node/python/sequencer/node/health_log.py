@@ -1,6 +1,7 @@
 """Polls the status of the event loop once a second, logs changes, and records the last response."""
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterator
@@ -13,7 +14,7 @@ from sequencer.errors import UnavailableError
 from sequencer.node.evidence import Evidence
 from sequencer.node.native import NativeNode, read_status
 from sequencer.node.reader_health import judge_readers
-from sequencer.node.status import NodeStatus
+from sequencer.node.status import MemberRole, NodeStatus, Role
 
 logger = logging.getLogger(__name__)
 
@@ -91,6 +92,10 @@ class Watch:
             logger.log(change.level, change.message, extra={"facts": change.facts})
         self.status = status
         self._on_status(status)
+        if (heir := heir_with_room(status)) is not None:
+            logger.warning("this leader hands over to a member with room", extra={"facts": {"member": heir}})
+            with contextlib.suppress(UnavailableError):
+                self._node.command(msgspec.json.encode({"do": "transfer", "to": heir}), LOOK_EVERY_S)
         if self.evidence is not None:
             self.evidence.add(status)
 
@@ -114,6 +119,16 @@ class Watch:
         while True:
             await asyncio.to_thread(self.look)
             await asyncio.sleep(LOOK_EVERY_S)
+
+
+def heir_with_room(status: NodeStatus) -> int | None:
+    """Return the voter to which a leader at its reserve hands over. Without a majority with room, that cannot help."""
+    voters = [one for one in status.members if one.role is MemberRole.VOTER]
+    with_room = [one for one in voters if one.is_alive and not one.is_disk_low]
+    is_low = status.disk.is_low or status.disk.is_full
+    if status.role is not Role.LEADER or not is_low or 2 * len(with_room) <= len(voters):
+        return None
+    return max(with_room, key=lambda one: one.matched or 0).id
 
 
 def changes(before: NodeStatus | None, after: NodeStatus) -> Iterator[Change]:

@@ -83,6 +83,10 @@ class Member(Struct, frozen=True, kw_only=True):
         bool | None,
         Meta(description="Whether it has responded within the election timeout; only the leader knows it."),
     ] = None
+    is_disk_low: Annotated[
+        bool,
+        Meta(description="Whether its disk has reached its reserve; only the leader knows it of others."),
+    ] = False
     supported_version: Annotated[
         int | None,
         Meta(description="Newest cluster version that it supports; null if it has not connected yet."),

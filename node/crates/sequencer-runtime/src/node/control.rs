@@ -300,6 +300,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
                 "matched": if is_self { Some(status.durable.position) } else { core.acknowledged(member.id) },
                 "is_connected": is_self || links.is_connected(member.id),
                 "is_alive": core.has_answered(member.id),
+                "is_disk_low": core.is_low_on_space(member.id),
                 "supported_version": core.version_of(member.id),
             })
         })
