@@ -14,6 +14,10 @@ _WITHOUT_OPTION = {
         "Kubernetes, in the arguments of a pod",
         "Address of the pod's Kubernetes node. The operator sets it, so that a replica reads from a member there.",
     ),
+    "SEQUENCER_GROUP_ACCESS": (
+        "all processes",
+        "`1` admits the group of the files, which are [private](security.md#files) by default.",
+    ),
     "SEQUENCER_LOG_FORMAT": (
         "processes that log",
         "`json` writes each log record as one JSON object, instead of one line of `key=value` pairs.",

@@ -136,6 +136,12 @@ def test_both_ports_end_a_weaker_handshake(cluster: SecureCluster, kind: str) ->
         assert answer == b""
 
 
+def test_no_other_user_of_the_host_reads_the_log(cluster: SecureCluster) -> None:
+    for config in cluster.configs.values():
+        files = list(Path(config.directory).rglob("*"))
+        assert files and {one.stat().st_mode & 0o077 for one in files} == {0}
+
+
 def test_the_letter_case_of_the_domain_does_not_count(cluster: SecureCluster) -> None:
     tls = cluster.certificates.write("feed", domain="TEST", name="capitals")
     with client(cluster, tls=tls) as one, one.open_session("feed/capitals") as session:

@@ -3,6 +3,7 @@
 import re
 import time
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -210,11 +211,16 @@ def test_an_unusable_certificate_is_refused(read):
         expect(re.sub(r" \(\[.*\)", "", str(raised.value)))
 
 
-def test_a_session_that_anybody_can_use_causes_a_warning_beyond_loopback(read, caplog):
+def test_beyond_loopback_a_counterparty_needs_an_address_or_a_login_with_tls(read):
+    read = partial(read, text=FILE.replace('"FIRST"', '"FIRST"\nallow = ["192.0.2.1"]'))
+    public = 'host = "0.0.0.0"\n'
     read()
-    assert not caplog.messages
-    read('password = "x"', 'host = "0.0.0.0"')
-    expect("\n".join(caplog.messages))
+    read('allow = ["0.0.0.0/0", "::/0"]', public)
+    read('password = "x"', public + TLS, files=certificate())
+    for own, top in (("", ""), ('password = "x"', ""), ("", TLS), ('username = "x"', TLS)):
+        with pytest.raises(ConfigError) as raised:
+            read(own, public + top, files=certificate())
+        assert raised.value.path == "counterparties.acme"
 
 
 def test_the_examples_of_the_guide_are_valid(read):

@@ -172,9 +172,10 @@ def test_the_cluster_and_secrets_are_there_on_request(printed):
 
 def add_fix(lines='dictionary = "orders.xml"', table=""):
     add("services.fix", f'entrypoints = ["more:Fix"]\nconfigFile = "fix.toml"\n{table}')
+    allow = "" if "allow" in lines else "allow = ['192.0.2.1']\n"
     Path("orders.xml").write_text('<fix major="4">\n\t</fix>')
     Path("fix.toml").write_text(
-        f'host = "0.0.0.0"\nport = 9878\ncomp_id = "US"\n[counterparties.acme]\ncomp_id = "ACME"\n{lines}\n'
+        f'host = "0.0.0.0"\nport = 9878\ncomp_id = "US"\n[counterparties.acme]\ncomp_id = "ACME"\n{allow}{lines}\n'
     )
 
 
@@ -269,6 +270,35 @@ def test_a_source_may_publish_what_its_method_returns(printed):
     assert specs(printed().out)["report"]["publish"] == [201, 202]
     add("readers.other", f'entrypoint = "more:Vague"\n{config}')
     expect(printed(code=ExitCode.CONFIGURATION).err)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        'config.database = "postgresql://report:MARKED@db/bank"',
+        'config.database = "${URL:-postgresql://report:MARKED@db/bank}"',
+        'config.database = "postgresql://${USER}@db/bank?password=MARKED"',
+        'config.database = "${URL}"\nenv = [{name = "URL", value = "postgresql://report:MARKED@db/bank"}]',
+        'config.database = "${URL}"\nenv = [{name = "PGPASSWORD", value = "MARKED"}]',
+        'config = {database = "${URL}", client = {"sasl.password" = "MARKED"}}',
+    ],
+)
+def test_a_secret_is_refused(printed, lines):
+    add("readers.other", f'entrypoint = "more:Rows"\n{lines}')
+    out, err = printed(code=ExitCode.CONFIGURATION)
+    assert "--secret" in err and "MARKED" not in out + err
+
+
+def test_a_variable_may_stand_for_a_secret_but_loses_its_default(printed):
+    config = '{brokers = "${BROKERS}", topics = ["in"], client = {"sasl.password" = "${WORD:-MARKED}"}}'
+    add("readers.feed", f'entrypoint = "more:Source"\nconfig = {config}')
+    add(
+        "readers.rows",
+        'entrypoint = "more:Rows"\nconfig.database = "postgresql://${WHO:?a user}:${PW}@db/bank"',
+    )
+    out, err = printed()
+    assert '"${WORD}"' in specs(out)["feed"]["config"] and "MARKED" not in out
+    assert "WORD" in err
 
 
 def test_the_advice_on_sqlite_gives_a_valid_resource(printed):

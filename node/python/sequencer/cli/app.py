@@ -12,6 +12,7 @@ from typing import NoReturn
 
 import typer
 
+from sequencer._system._private_files import create_private_files
 from sequencer._system._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
 from sequencer.cli.failures import problem_of_failure, report_wrong_usage
@@ -69,6 +70,9 @@ def make_app(command: str | None = None) -> Commands:
 
 def main() -> None:
     """Run the command of this process's command line, and exit with an `ExitCode`."""
+    # Only a new project has no messages.
+    if sys.argv[1:2] != ["new"]:
+        create_private_files()
     run_program(make_app)
 
 

@@ -4,6 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from sequencer._system._addresses import is_loopback
 from sequencer.fix._schedule import Schedule
 
 _NotEmpty = Annotated[str, msgspec.Meta(min_length=1)]
@@ -115,3 +116,14 @@ class FixConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Days after which the gateway may delete messages, from its disk and its stores. By default it deletes none."""
     counterparties: dict[str, CounterpartyConfig] = {}
     """Sessions by name. A name has up to 64 letters, digits, dots, dashes and underscores."""
+
+
+def lack_of_proof(config: FixConfig, one: CounterpartyConfig) -> str:
+    """Return why a stranger could log on as a counterparty, with the remedies; empty if none can."""
+    has_login = config.tls is not None and (one.password or one.password_file or one.certificate_name)
+    if has_login or one.allow is not None or is_loopback(config.host):
+        return ""
+    return (
+        "whoever reaches the port could log on as this counterparty, or read its password. Set `tls` and a password or "
+        '`certificate_name`, or list its addresses in `allow`. To admit all, write allow = ["0.0.0.0/0", "::/0"]'
+    )

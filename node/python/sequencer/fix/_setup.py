@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from sequencer._system._certificate_dates import read_validities
 from sequencer._text._text_files import EncodingError, read_small_file, read_text_file
 from sequencer.errors import ConfigError
-from sequencer.fix._config import CounterpartyConfig, FixConfig, TlsConfig
+from sequencer.fix._config import CounterpartyConfig, FixConfig, TlsConfig, lack_of_proof
 from sequencer.fix._dictionary import Packed, pack, unpack
 from sequencer.fix._mapping import Translator
 from sequencer.fix._message import Counterparty
@@ -118,7 +118,6 @@ class Setup:
             )
             raise ConfigError(f"{path or 'The configuration'}: {place}: {why}.", path=place) from error
         self._warn_of_unknown_messages()
-        self._warn_of_open_sessions()
 
     def find(self, logon: Identity) -> Party | None:
         """Return the counterparty to which a Logon belongs."""
@@ -151,6 +150,8 @@ class Setup:
             raise ValueError(
                 f"this gateway has no mapping {one.mapping}, only {versions}; deploy the code first"
             )
+        if why := lack_of_proof(self.config, one):
+            raise ValueError(why)
         if one.certificate_name and not (self.config.tls and self.config.tls.client_ca):
             raise ValueError("certificate_name needs tls.client_ca")
         if (one.heartbeat_s_min or 0) > one.heartbeat_s_max:
@@ -263,18 +264,6 @@ class Setup:
                 f"the files must be in PEM, and the key must match the certificate and have no passphrase ({error})"
             ) from error
         return context
-
-    def _warn_of_open_sessions(self) -> None:
-        names = [
-            name
-            for name, one in self.parties.items()
-            if not (one.password or one.config.certificate_name) and one.networks is None
-        ]
-        if names and self.config.host not in ("127.0.0.1", "::1", "localhost"):
-            _LOG.warning(
-                "Whoever reaches the FIX port can log on as %s. Set password, allow or certificate_name.",
-                ", ".join(names),
-            )
 
     def _warn_of_unknown_messages(self) -> None:
         dictionaries = [unpack(packed.data) for packed in self._dictionaries.values()]

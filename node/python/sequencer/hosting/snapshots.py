@@ -36,6 +36,7 @@ import msgspec
 from sequencer._records._anchors import Anchor
 from sequencer._system import _paths
 from sequencer._system._platform import sync
+from sequencer._system._private_files import keep_private
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.state_machine._snapshot import has_tables
 from sequencer.types import Position
@@ -159,11 +160,12 @@ class SnapshotDirectory:
         path = self.path / "lock"
         try:
             self.path.mkdir(parents=True, exist_ok=True)
-            self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+            self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             for prefix in (_TEMPORARY, _EXPORT, _UNCHECKED + _PREFIX):
                 for left in list(self.path.glob(f"{prefix}*")):
                     left.unlink()
+            keep_private(self.path, "*snapshot*", "files")
         except BlockingIOError:
             self._let_go()
             raise StorageError(

@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from sequencer._text._text_files import read_text_file
+from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer._text._variables import is_one_variable
 from sequencer.fix import FixConfig
+from sequencer.fix._config import lack_of_proof
+from sequencer.local._manifest_secrets import without_default_secrets
 
 MOUNT_PATH: Final = "/etc/gateway"
 CONFIG_KEY: Final = "gateway.toml"
@@ -35,7 +37,9 @@ def fix_files(file: Path, config: FixConfig) -> dict[str, str]:
                 f"the password of {name} in {file} would be in the manifest. {_ADVICE}, and set "
                 f'password_file = "/etc/fix/{name}".'
             )
-    files = {CONFIG_KEY: read_text_file(file)}
+        if why := lack_of_proof(config, one):
+            raise ValueError(f"counterparties.{name} in {file}: {why}.")
+    files = {CONFIG_KEY: without_default_secrets(text := read_text_file(file), parse_toml(text))}
     for path in sorted({Path(name) for name in _public_files(config) if not Path(name).is_absolute()}):
         if not _KEY.fullmatch(str(path)) or str(path) == CONFIG_KEY:
             raise ValueError(

@@ -24,11 +24,14 @@ _TAKEN = {
     "conftest",
     "main",
 }
+_PRIVATE = (".env", ".env.*", "*.key", "*.incident", "*.parquet", "*.db", "*.db-*")
+"""Secrets, and files with messages."""
 _IGNORED = {
-    ".gitignore": (".sequencer/", "__pycache__/", "*.incident"),
+    ".gitignore": (".sequencer/", "__pycache__/", ".venv/", *_PRIVATE),
     # Logs, local settings and tools stay out of the image. So does the manifest, which names the image.
     ".dockerignore": (
-        *(".sequencer", ".git", ".env", ".venv", "venv", "**/__pycache__", "**/.*_cache", "**/*.incident"),
+        *(".git", ".venv", "venv", "**/__pycache__", "**/.*_cache", "**/.sequencer"),
+        *(f"**/{one}" for one in _PRIVATE),
         *("*.ipynb", "test_*.py", "Dockerfile", "kubernetes.yaml", ".github"),
     ),
 }

@@ -11,7 +11,6 @@ files, because a forgotten option would be a change: a missing version, for exam
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from ipaddress import ip_address
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, get_args, get_type_hints
@@ -31,7 +30,8 @@ from sequencer._project import (
     require_project,
 )
 from sequencer._resource_schemas import schemas
-from sequencer._text._text_files import read_text_file
+from sequencer._system._addresses import is_loopback
+from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer._text._variables import Expansion
 from sequencer.connectors.kafka import KafkaSource
 from sequencer.connectors.sql import Projection
@@ -42,6 +42,7 @@ from sequencer.hosting.loading import load_object
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local._http_manifests import http_resources
+from sequencer.local._manifest_secrets import refuse_secrets, without_default_secrets
 from sequencer.local._resource_check import check_resource, with_quantities
 from sequencer.local._toml_text import toml_text
 from sequencer.local._yaml_text import Commented, yaml_text
@@ -138,6 +139,8 @@ def project_manifests(
             derived["envFrom"] = [one for at, one in enumerate(sources) if one not in sources[:at]]
         own = {key: entry.table[key] for key in sorted(entry.table.keys() - _NOT_IN_SPEC)}
         resources.append(_resource("StateMachineService", entry, spec | derived | own | derived))
+    for listed in (*entries, *project.http):
+        refuse_secrets(listed, listed.read_config() if isinstance(listed, EdgeEntry) else {})
     resources += [text for one in gateways for text in one.texts]
     if project.programs:
         notes.append(
@@ -239,7 +242,8 @@ def _pod_config(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> Con
     place = f"config of [{entry.path}] in {PROJECT_FILE}"
     config = Configuration(entry.config_source or {}, place, variables=_pod_variables(entry))
     config.check_variables(may_be_missing=True)
-    needed = sorted({*config.missing, *entry.needs})
+    in_pod = Configuration(parse_toml(_config_text(entry)), place, variables=_pod_variables(entry))
+    needed = sorted({*in_pod.missing, *entry.needs})
     if missing := [name for name in needed if not _may_have(entry, name, has_secrets=has_secrets)]:
         notes.append(
             f"The pods of {entry.name} need {', '.join(missing)}. Add env or envFrom to its table in {PROJECT_FILE}, "
@@ -323,7 +327,8 @@ def _note_sqlite(entry: EdgeEntry, database: str, notes: list[str]) -> None:
 
 def _config_text(entry: EdgeEntry) -> str:
     config = entry.config or {}
-    return (read_text_file(Path(config)) if isinstance(config, str) else toml_text(config)) or "\n"
+    text = read_text_file(Path(config)) if isinstance(config, str) else toml_text(config)
+    return without_default_secrets(text, entry.read_config()) or "\n"
 
 
 def _gateway_fields(
@@ -368,7 +373,7 @@ def _gateway_fields(
         )
     if port == _METRICS_PORT:
         raise entry.error(f"each pod serves its metrics at port {port}. Give the clients another one.")
-    if "port" not in given and _is_loopback(host := getattr(config, "host", "")):
+    if "port" not in given and is_loopback(host := str(getattr(config, "host", ""))):
         raise entry.error(
             f'no client reaches {host} in a pod. Set host = "0.0.0.0" in {file}, or network = false.'
         )
@@ -412,13 +417,6 @@ def _fix_fields(
     if "publish" not in entry.table:
         fields["publish"] = [Commented(*sent) for sent in sorted(sent_schemas([gateway]).items())]
     return fields
-
-
-def _is_loopback(host: object) -> bool:
-    try:
-        return ip_address(str(host)).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def _resource(kind: str, entry: Entry, spec: dict[str, Any]) -> str:

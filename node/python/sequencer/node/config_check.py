@@ -7,6 +7,7 @@ import ipaddress
 from collections.abc import Hashable, Iterable, Iterator
 from typing import NamedTuple, TypeVar
 
+from sequencer._system._addresses import is_loopback
 from sequencer.errors import ConfigError
 from sequencer.node.config import (
     ADDRESS_BYTES_MAX,
@@ -50,16 +51,6 @@ def split_address(address: str) -> tuple[str, int] | None:
         return None
     is_port = port.isascii() and port.isdigit() and len(port) <= 5 and int(port) <= 65535
     return (host, int(port)) if colon and host and is_port else None
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether only this host can connect to `host`. Names other than localhost may resolve to any address."""
-    if host == "localhost":
-        return True
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
 
 
 def is_wildcard(host: str) -> bool:

@@ -3,8 +3,9 @@
 import hashlib
 from uuid import UUID
 
+from sequencer._system._addresses import is_loopback
 from sequencer.node.config import NodeConfig
-from sequencer.node.config_check import is_loopback, split_address
+from sequencer.node.config_check import split_address
 
 
 def admin_endpoint_of(config: NodeConfig, member: int, address: str | None) -> str | None:

@@ -28,6 +28,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from sequencer import _native
 from sequencer._problems import Problem
 from sequencer._records._log_times import position_before
+from sequencer._system._private_files import keep_private
 from sequencer._system._stop_requests import hangup_signals, stop_requests
 from sequencer.counters import CountersError, read_counters
 from sequencer.errors import NotFormattedError, StartError, UnavailableError
@@ -130,6 +131,7 @@ def start_node(config: NodeConfig, access: Access | None = None) -> NativeNode:
             "before, its data is lost: add it as a new member, with a new id and a new data UUID."
         ) from error
     facts = {"address": node.address, "directory": config.directory, "durability": config.durability}
+    keep_private(Path(config.directory), "log")
     logger.info("the node has started", extra={"facts": facts})
     tell_report(msgspec.json.decode(node.report))
     return node

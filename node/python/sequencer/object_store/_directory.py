@@ -17,6 +17,7 @@ from typing import Final
 
 from sequencer._system import _paths
 from sequencer._system._platform import sync
+from sequencer._system._private_files import keep_private
 from sequencer._system._store_provider import RETRY_AFTER_S, Content, StoredObject
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
 
@@ -57,6 +58,7 @@ class Directory:
         is_written = may_replace or not _paths.exists(path)
         if is_written:
             path.parent.mkdir(parents=True, exist_ok=True)
+            keep_private(self._root, name.partition("/")[0])
             unfinished = path.with_name(f"{path.name}#{secrets.randbits(63)}")
             try:
                 with unfinished.open("xb") as file:

@@ -216,7 +216,11 @@ class Connection:
                 own["oauth_cb"] = partial(
                     self._trouble.fetch_token, own["oauth_cb"], self._settings.timeout_s
                 )
-            self._given_once = self._settings.properties() | own
+            given = self._settings.properties() | own
+            if "security.protocol" not in given and not self._settings._is_local:
+                text = 'Other hosts need "security.protocol": "SSL", "SASL_SSL", or on a trusted network "PLAINTEXT".'
+                raise wrong_setting(text, "`client`")
+            self._given_once = given
         return self._given_once
 
     def _properties(self, defaults: Mapping[str, object], fixed: Mapping[str, object]) -> dict[str, Any]:

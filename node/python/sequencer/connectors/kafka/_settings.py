@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from sequencer._problems import Problem
+from sequencer._system._addresses import is_loopback
 from sequencer.connectors._added_fields import inherits_field
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
@@ -54,6 +55,12 @@ class KafkaSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}(brokers={self.brokers!r}, ...)"
+
+    @property
+    def _is_local(self) -> bool:
+        """Whether all `brokers` are on loopback."""
+        hosts = (one.strip().rpartition("://")[2] for one in self.brokers.split(","))
+        return all(is_loopback(re.sub(r":\d+$", "", one).strip("[]")) for one in hosts if one)
 
     def properties(self) -> dict[str, str | int | float]:
         """Return the brokers and the properties of `client` under librdkafka's names."""

@@ -254,6 +254,9 @@ class Postgres:
         except asyncpg.ClientConfigurationError:
             raise
         except (OSError, asyncpg.InterfaceError, asyncpg.InternalClientError) as error:
+            if "rejected SSL upgrade" in str(error):
+                reason = "the server has no TLS. Turn it on, or on a trusted network add sslmode=disable to the URL"
+                raise self._no_login(reason) from error
             raise Retry(f"{self.place}: {str(error) or type(error).__name__}") from error
 
 

@@ -6,9 +6,10 @@ import re
 import ssl
 from pathlib import Path
 from typing import Final, NamedTuple
-from urllib.parse import parse_qsl, quote, urlencode, urlsplit
+from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from sequencer._system import _paths
+from sequencer._system._addresses import is_loopback
 
 _FILES: Final = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
 _AT_LOGIN: Final = re.compile(
@@ -76,11 +77,11 @@ def read_url(url: str) -> Login:
     # The proxy of a managed service may route by the rest.
     if rest := _OPTION.sub("", options).strip():
         given["options"] = rest
-    _choose_trust(given)
+    user, at, hosts = parts.netloc.rpartition("@")
+    _choose_trust(given, hosts or given.get("host") or os.environ.get("PGHOST", ""))
     query = urlencode(
         {name: given.pop(name) for name in list(given) if _AT_LOGIN.fullmatch(name)}, quote_via=quote
     )
-    user, at, hosts = parts.netloc.rpartition("@")
     timeout_s = max(int(timeout), 0) or None
     return Login(
         [
@@ -92,16 +93,27 @@ def read_url(url: str) -> Login:
     )
 
 
-def _choose_trust(given: dict[str, str]) -> None:
-    """Set `sslmode` and `sslrootcert` where the CAs of the system apply."""
+def _is_local(host: str) -> bool:
+    """Return whether a host, with or without a port, is a Unix socket or on loopback."""
+    return not host or unquote(host).startswith("/") or is_loopback(urlsplit(f"//{host}").hostname or host)
+
+
+def _choose_trust(given: dict[str, str], hosts: str) -> None:
+    """Set `sslmode`, which verifies a server on another host by default, and `sslrootcert` for the system's CAs."""
     for name in filter(given.__contains__, ("ssl", "requiressl")):
         value = given.pop(name).lower()
-        if value not in ("false", "0"):
-            given.setdefault("sslmode", "require" if value in ("true", "1", "") else value)
+        spelled = {"false": "prefer", "0": "prefer", "true": "require", "1": "require", "": "require"}
+        given.setdefault("sslmode", spelled.get(value, value))
     mode, root = (
         given.get(name, os.environ.get(f"PG{name.upper()}", "")) for name in ("sslmode", "sslrootcert")
     )
     mode = mode.replace("_", "-")
+    # The file of a service may name any host.
+    is_elsewhere = (
+        not all(map(_is_local, hosts.split(","))) or "service" in given or "PGSERVICE" in os.environ
+    )
+    if not mode and is_elsewhere:
+        mode = given["sslmode"] = "verify-full"
     if mode and mode not in _MODES:
         raise UrlError(f"sslmode must be one of {', '.join(_MODES)}")
     has_own = root or "service" in given or _paths.exists(Path(os.path.expanduser("~/.postgresql/root.crt")))  # noqa: PTH111  # there may be no home

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import glob
 import sqlite3
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
@@ -13,6 +14,7 @@ from typing import Any, Final, TypeVar
 from uuid import UUID
 
 from sequencer._system import _paths
+from sequencer._system._private_files import keep_private
 from sequencer.connectors.sql._binding import Binder
 from sequencer.connectors.sql._database import BOOKKEEPING, needs_person, swap_checkpoint
 from sequencer.connectors.sql._sqlite_functions import Sum, add_functions
@@ -138,6 +140,9 @@ class Sqlite:
             script = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;"
             self._connection.executescript(script + BOOKKEEPING)
             self._inode = 0 if self._path is None else self._path.stat().st_ino
+            if self._path is not None:
+                name = glob.escape(self._path.name)
+                keep_private(self._path.parent, name, f"{name}-wal", f"{name}-shm")
 
     def _begin(self) -> None:
         """Begin a transaction, unless the connection writes to a file that nobody else can open any more."""

@@ -167,5 +167,8 @@ def _without_admission(given: str | os.PathLike[str] | FixConfig) -> FixConfig:
         )
 
     return replace(
-        config, tls=None, counterparties={name: opened(it) for name, it in config.counterparties.items()}
+        config,
+        host="127.0.0.1",
+        tls=None,
+        counterparties={name: opened(it) for name, it in config.counterparties.items()},
     )
