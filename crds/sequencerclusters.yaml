@@ -1495,9 +1495,9 @@ spec:
         statusReplicasPath: .status.replicas
         labelSelectorPath: .status.selector
     additionalPrinterColumns:
-    - name: Phase
+    - name: Reason
       type: string
-      jsonPath: .status.phase
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
     - name: Ready
       type: string
       jsonPath: .status.ready

@@ -1501,9 +1501,9 @@ spec:
         statusReplicasPath: .status.replicas
         labelSelectorPath: .status.selector
     additionalPrinterColumns:
-    - name: Phase
+    - name: Reason
       type: string
-      jsonPath: .status.phase
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
     - name: Ready
       type: string
       jsonPath: .status.ready
@@ -2594,9 +2594,9 @@ spec:
     - name: Cluster
       type: string
       jsonPath: .spec.clusterRef
-    - name: Phase
+    - name: Reason
       type: string
-      jsonPath: .status.phase
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
     - name: Ready
       type: string
       jsonPath: .status.ready

@@ -33,6 +33,7 @@ class Kind(NamedTuple):
     scales: bool
 
 
+_REASON = ("Reason", "string", '.status.conditions[?(@.type=="Ready")].reason')
 KINDS = (
     Kind(
         SequencerCluster,
@@ -41,7 +42,7 @@ KINDS = (
         "sequencercluster",
         "seq",
         (
-            ("Phase", "string", ".status.phase"),
+            _REASON,
             ("Ready", "string", ".status.ready"),
             ("Leader", "integer", ".status.leader"),
             ("Term", "integer", ".status.term"),
@@ -59,7 +60,7 @@ KINDS = (
         (
             ("Kind", "string", ".spec.kind"),
             ("Cluster", "string", ".spec.clusterRef"),
-            ("Phase", "string", ".status.phase"),
+            _REASON,
             ("Ready", "string", ".status.ready"),
             ("Version", "integer", ".status.active.version"),
             ("Requested", "integer", ".spec.version"),

@@ -153,3 +153,8 @@ def covers(found: Any, wanted: Any) -> bool:  # noqa: ANN401  # any two parts of
             and all(covers(there, inner) for there, inner in zip(found, wanted, strict=True))
         )
     return bool(found == wanted)
+
+
+def gateway_config_name(owner: Owner, config: str) -> str:
+    """Return the name of a gateway's ConfigMap. Each configuration has its own, so no pod reads a newer one early."""
+    return config_name(owner.name, digest(config))

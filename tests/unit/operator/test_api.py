@@ -117,7 +117,7 @@ def test_there_are_columns_and_short_names() -> None:
         found = definitions()[plural]["spec"]
         assert found["names"]["shortNames"] == [short]
         columns = [one["name"] for one in found["versions"][0]["additionalPrinterColumns"]]
-        assert {"Phase", "Ready", "Age"} <= set(columns)
+        assert {"Reason", "Ready", "Age"} <= set(columns)
         assert "scale" in found["versions"][0]["subresources"]
 
 

@@ -23,6 +23,7 @@ from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject
 from sequencer_operator.plan.log_facts import CanaryFacts, Halt, NewerSchema
 from sequencer_operator.plan.service.lanes import expected_arguments, read_lane, version_of
+from sequencer_operator.plan.service.objects import service_objects
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service_facts import OtherVersion
 from support.expected import expect
@@ -339,3 +340,12 @@ def test_another_image_is_not_advised_if_the_code_of_the_previous_version_is_mis
 def test_the_status_says_whether_the_active_epoch_is_strict(*, is_strict: bool) -> None:
     facts = replace(beginning(), log=replace(LOG, is_strict=is_strict))
     assert judge_service(facts).active.strict is is_strict
+
+
+def test_pods_on_trial_do_not_use_up_the_budget_for_drains() -> None:
+    facts = trying()
+    (budget,) = (one["spec"] for one in service_objects(facts) if one["kind"] == "PodDisruptionBudget")
+    (left_out,) = budget["selector"]["matchExpressions"]
+    assert left_out["operator"] == "NotIn"
+    assert set(left_out["values"]) == {"till-canary-0", *(pod.name for pod in facts.pods)}
+    assert facts.pods and not {pod.name for pod in facts.others[0].pods} & set(left_out["values"])

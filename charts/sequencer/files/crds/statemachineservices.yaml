@@ -1072,9 +1072,9 @@ spec:
     - name: Cluster
       type: string
       jsonPath: .spec.clusterRef
-    - name: Phase
+    - name: Reason
       type: string
-      jsonPath: .status.phase
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
     - name: Ready
       type: string
       jsonPath: .status.ready

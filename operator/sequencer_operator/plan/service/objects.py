@@ -2,19 +2,20 @@
 
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import ServiceKind
-from sequencer_operator.plan.facts import Owner
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
     PART_LABEL,
     SERVICE_LABEL,
-    config_name,
     digest,
+    gateway_config_name,
     owned,
     service_labels,
 )
 from sequencer_operator.plan.service.command import METRICS_PORT, config_file
 from sequencer_operator.plan.service.drills import drill_job
+from sequencer_operator.plan.service.image_canary import canary_name
 from sequencer_operator.plan.service.rollout import is_well
+from sequencer_operator.plan.service.versions import serving
 from sequencer_operator.plan.service_facts import ServiceFacts
 
 
@@ -51,11 +52,6 @@ def outside_name(service: str) -> str:
     return f"{service}-gateway"
 
 
-def gateway_config_name(owner: Owner, config: str) -> str:
-    """Return the name of a gateway's ConfigMap. Each configuration has its own, so no pod reads a newer one early."""
-    return config_name(owner.name, digest(config))
-
-
 def gateway_config(facts: ServiceFacts) -> JsonObject | None:
     """Build the immutable ConfigMap with `spec.config`; a change creates a new one."""
     if facts.spec.config is None:
@@ -71,15 +67,20 @@ def gateway_config(facts: ServiceFacts) -> JsonObject | None:
 
 
 def _budget(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
-    """Limit drains to one replica at a time."""
-    is_gateway = facts.spec.kind is ServiceKind.GATEWAY
+    """Limit drains to one replica at a time. Pods that are on trial do not count, so a failing release blocks none."""
+    is_gateway, active = facts.spec.kind is ServiceKind.GATEWAY, serving(facts)
+    on_trial = {f"{canary_name(facts.owner.name)}-0"}
+    if active is not None and active.pods:
+        known = (*facts.pods, *(pod for one in facts.others for pod in one.pods))
+        on_trial |= {pod.name for pod in known} - {pod.name for pod in active.pods}
+    others = {"key": "statefulset.kubernetes.io/pod-name", "operator": "NotIn", "values": sorted(on_trial)}
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
         "metadata": _metadata(facts, facts.owner.name),
         "spec": {
             **({"minAvailable": _gateways_to_keep(facts)} if is_gateway else {"maxUnavailable": 1}),
-            "selector": {"matchLabels": selector},
+            "selector": {"matchLabels": selector, **({} if is_gateway else {"matchExpressions": [others]})},
             "unhealthyPodEvictionPolicy": "AlwaysAllow",
         },
     }

@@ -19,6 +19,7 @@ from sequencer_operator.plan.names import (
     VERSION_LABEL,
     credentials_name,
     digest,
+    gateway_config_name,
     members_name,
     owned,
     service_labels,
@@ -41,7 +42,6 @@ from sequencer_operator.plan.service.lanes import (
     write_code,
     write_lane,
 )
-from sequencer_operator.plan.service.objects import gateway_config_name
 from sequencer_operator.plan.service.user_settings import add_user_settings
 from sequencer_operator.plan.service_facts import ServiceFacts
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
