@@ -64,7 +64,7 @@ def node_facts(status: JsonObject) -> NodeFacts:
         tls_digest=str(tls.get("digest", "")),
         plain_members=int(tls.get("plain_members", 0)),
         plain_programs=tuple(tls.get("plain_programs", ())),
-        is_disk_low=bool((status.get("disk") or {}).get("is_low")),
+        is_disk_low=any(map((status.get("disk") or {}).get, ("is_low", "is_full"))),
         is_replaced=bool(retention.get("is_replaced")),
         is_fenced=retention.get("fence") is not None,
         closed_at=retention.get("closed_at"),

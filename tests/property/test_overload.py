@@ -13,6 +13,8 @@ TIMEOUT_S, STEP_S, LOOK_STEPS = 10.0, 0.01, 20
 class Stage:
     """One service, and callers that each have a session and a rate. A number in a session is a position too."""
 
+    latency_s = 0.0
+
     def __init__(self, seed, capacity):
         self.dice, self.capacity = random.Random(seed), capacity  # noqa: S311  # repeatable
         self.queue, self.backlogs, self.results = deque(), {}, Counter()
@@ -46,10 +48,9 @@ class Stage:
             backlog.place(self.end, pack("<Q", self.end))
 
     def work(self, now_s):
-        self.credit = (
-            self.credit + self.capacity * STEP_S * self.dice.uniform(0.5, 1.5) if self.queue else 0.0
-        )
-        while self.queue and self.credit >= 1:
+        is_due = self.queue and self.queue[0][3] + self.latency_s <= now_s
+        self.credit = self.credit + self.capacity * STEP_S * self.dice.uniform(0.5, 1.5) if is_due else 0.0
+        while self.queue and self.credit >= 1 and self.queue[0][3] + self.latency_s <= now_s:
             self.credit -= 1
             self.reached, _, caller, sent_s = self.queue.popleft()
             self.results[caller, "answered" if now_s - sent_s <= TIMEOUT_S else "late"] += 1
@@ -89,6 +90,8 @@ def test_many_light_callers_get_the_capacity(seed):
 @pytest.mark.parametrize("seed", range(30))
 def test_pauses_at_half_of_the_capacity_shed_nothing(seed):
     stage, rates = stage_of(seed), {("a", ""): 0.5}
+    stage.latency_s = seed % 2 * 0.4
+    stage.run(5, rates)
     for _ in range(3):
         results = stage.run(stage.dice.uniform(0.1, 3), rates, is_paused=True)
         results += stage.run(stage.dice.uniform(1.5, 4), rates)

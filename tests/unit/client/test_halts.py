@@ -87,3 +87,20 @@ def test_only_replicas_of_the_active_version_count(stage):
 def test_a_leader_without_the_topic_knows_of_no_halt(stage):
     reply = stage.asker.ask(FrameKind.CLUSTER_VERSION, lookup_request("of a later release", "1"))
     assert (reply["refusal"], read_halt(reply)) == ("unknown_topic", None)
+
+
+def test_the_leader_tells_how_far_a_service_has_come_also_without_outputs(stage):
+    def reached():
+        return stage.asker.ask(FrameKind.CLUSTER_VERSION, halt_request(service_id("divider")))["reached"]
+
+    assert reached() is None
+    replica = stage.start(Divider)
+    positions = []
+    for _ in range(30):
+        positions.append(stage.cluster.requester.publish(b"for nobody"))
+        stage.cluster.run(0.1)
+    assert reached() > positions[15]
+    replica.is_paused = True
+    position = stage.cluster.requester.publish(msgspec.msgpack.encode(Divide(4, 2)), (801, 1))
+    stage.cluster.run(0.5)
+    assert reached() <= position

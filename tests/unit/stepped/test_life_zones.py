@@ -1,6 +1,7 @@
 """Members in several zones, with the shipped reconciler on the ground of the histories, whose properties hold too."""
 
 import asyncio
+import dataclasses
 
 import pytest
 from life.operator.ground import Ground, whose
@@ -11,6 +12,7 @@ from life.operator.steps import Setting
 from life.steps import parse
 from life.story import Story
 from sequencer.cli.backup.app import app
+from sequencer_operator.plan.cluster.placement import preferred_leaders
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
 from support.expected import expect
 from support.operator.world import World, settle, spec
@@ -145,3 +147,12 @@ def test_a_transfer_that_fails_is_repeated_only_after_the_pause():
         world.step()
     first, second = attempts
     assert (second - first).total_seconds() == 300
+
+
+def test_the_leadership_does_not_move_to_a_member_without_room():
+    world = World(spec(placement={"leaderZone": "zone-3"}), ignores_transfers=True)
+    settle(world)
+    facts = world.facts()
+    nodes = {number: dataclasses.replace(one, is_disk_low=number == 3) for number, one in facts.nodes.items()}
+    assert preferred_leaders(facts, facts.identity) == {3}
+    assert not preferred_leaders(dataclasses.replace(facts, nodes=nodes), facts.identity)

@@ -8,6 +8,7 @@
 4. A call is shed if that wait exceeds a share of its timeout. The share falls with the messages of its caller.
 
 Invariant: a pause alone sheds nothing. The rate needs several steps of progress, and leaves out the longest one.
+Once a call was shed, the rate is known to be the capacity, and all steps count.
 """
 
 from collections import Counter, deque
@@ -27,6 +28,7 @@ _TRUSTED: Final = 60
 """Few messages give a rough rate. So many may raise the expected wait to twice the measured one."""
 _STEPS_MIN: Final = 4
 _STEPS_MAX: Final = 32
+_PAUSE_STEPS: Final = 5
 _MESSAGES_MAX: Final = 1 << 17
 _STALE_S: Final = 60.0
 """While a service is down, these two bound the memory, and the time in which an idle session asks the leader."""
@@ -83,6 +85,11 @@ class Backlog:
         is_first, began_s = self._stepped_s is None, self._stepped_s or now_s
         if taken or is_first:
             self._stepped_s = now_s
+        usual_s = sum(seconds for seconds, _ in self._steps) / max(len(self._steps), 1)
+        if not self._has_shed and self._steps and now_s - began_s > _PAUSE_STEPS * usual_s:
+            # The steps before a pause may show only how fast the calls came.
+            self._steps.clear()
+            self._rate = 0.0
         if taken and not is_first:
             self._steps.append((now_s - began_s, taken))
             if len(self._steps) >= _STEPS_MIN:

@@ -5,7 +5,9 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from sequencer._project import Entry
+from sequencer._text._text_files import parse_toml
 from sequencer._text._variables import Expansion
+from sequencer.errors import ConfigError
 
 _SECRET_NAME: Final = re.compile(
     r"(password|passphrase|secret|token|authorization|(api|access|private)[_.-]?key|jaas\.config|key\.pem)$",
@@ -41,10 +43,17 @@ def refuse_secrets(entry: Entry, config: Mapping[str, Any]) -> None:
 
 
 def without_default_secrets(text: str, config: Mapping[str, Any]) -> str:
-    """Remove the defaults of secrets from the text of a configuration. They are for development, and public."""
+    """Remove the defaults of secrets from the text of a configuration. They are for development, and public.
+
+    Raises:
+        ConfigError: One is written with escapes.
+    """
     for name, value in _texts(config):
         if _SECRET_NAME.search(name):
             text = text.replace(value, _required(value))
+    for name, value in _texts(parse_toml(text)):
+        if _SECRET_NAME.search(name) and value != _required(value):
+            raise ConfigError(f"The default of `{name}` would be in the manifest. Remove it.", path=name)
     return text
 
 

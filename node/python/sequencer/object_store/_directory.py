@@ -35,7 +35,7 @@ class Directory:
     """
 
     def __init__(self, path: Path, *, must_exist: bool) -> None:
-        self._root = path
+        self._root, self._closed = path, set[str]()
         self._existing = next(one for one in (path, *path.parents) if os.path.lexists(one))
         if not os.path.isdir(self._existing):  # noqa: PTH112  # unlike `Path.is_dir`, it never raises
             why = f"{self._existing} is not a directory"
@@ -58,7 +58,9 @@ class Directory:
         is_written = may_replace or not _paths.exists(path)
         if is_written:
             path.parent.mkdir(parents=True, exist_ok=True)
-            keep_private(self._root, name.partition("/")[0])
+            if (top := name.partition("/")[0]) not in self._closed:
+                self._closed.add(top)
+                keep_private(self._root, top)
             unfinished = path.with_name(f"{path.name}#{secrets.randbits(63)}")
             try:
                 with unfinished.open("xb") as file:

@@ -181,7 +181,8 @@ class _Flight:
         # fault: calls-have-no-limit
         await self._places.acquire()
         if must_wait and (durations := sorted(self._durations[call])):
-            slow_s = durations[len(durations) * 9 // 10]
+            # The last call has just freed this place, and shows at once if the provider has recovered.
+            slow_s = min(durations[len(durations) * 9 // 10], 4 * self._durations[call][-1])
             if self._left_s(call, delivery) < min(2 * slow_s, (slow_s + call.deadline_ns / 1e9) / 2):
                 self._places.release()
                 return False

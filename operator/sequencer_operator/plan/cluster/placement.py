@@ -57,7 +57,7 @@ def zone_of(facts: ClusterFacts, member: Member) -> str:
 
 
 def preferred_leaders(facts: ClusterFacts, identity: Identity) -> frozenset[int]:
-    """Return the members in `leaderZone`, except those that leave or whose Kubernetes node may be drained."""
+    """Return the members in `leaderZone`, except those that leave, lack room, or whose node may be drained."""
     # fault: leader-moves-to-a-cordoned-node
     return frozenset(
         one.id
@@ -66,6 +66,7 @@ def preferred_leaders(facts: ClusterFacts, identity: Identity) -> frozenset[int]
         and not one.is_leaving
         and (machine := machine_of(facts, one)) is not None
         and not why_unfit(facts.spec, machine)
+        and not (one.id in facts.nodes and facts.nodes[one.id].is_disk_low)
     )
 
 

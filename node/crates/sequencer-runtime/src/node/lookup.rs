@@ -41,7 +41,10 @@ pub(crate) fn answer(
         "halt" => {
             let id = key.parse().map_err(|_| Refusal::UnknownTopic)?;
             let halt = queries.halt_of(core, id);
-            let reached = core.ledger().service(id).map(|it| it.last_cause.max(it.progress.applied));
+            // The log shows the progress of a service without outputs only rarely.
+            let reported = queries.agreements(core, id).iter().map(|it| it.position).max().unwrap_or(0);
+            let reached =
+                core.ledger().service(id).map(|it| it.last_cause.max(it.progress.applied).0.max(reported));
             // The reason may quote the message of another client.
             let describe =
                 |(at, reason)| json!({"position": at, "reason": if reads_all { reason } else { "" }});

@@ -26,7 +26,7 @@ pub(crate) struct Agreement {
     replica: u32,
     mode: String,
     epoch: u32,
-    position: u64,
+    pub(crate) position: u64,
     outvotes: Option<Vec<u32>>,
 }
 
