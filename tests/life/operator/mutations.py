@@ -57,7 +57,7 @@ MUTATIONS = {
     "unknown-zone-counts-as-another": Mutation(always(False), hint=623, needs="relabel"),
     "leader-moves-without-a-pause": Mutation(returns(None), hint=207, needs="elect.*elect"),
     "leader-moves-to-a-cordoned-node": Mutation(
-        replace("a and b and c and _", "a and b and c"), hint=581, needs="cordon zone"
+        replace("a and b and c and _ and e", "a and b and c and e"), hint=581, needs="cordon zone"
     ),
     "switchover-asks-nobody": Mutation(returns(False), hint=252, needs="store down, take over, settle"),
     "secondary-keeps-its-old-pods": Mutation(returns(False), hint=60, needs="secondary"),

@@ -46,6 +46,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
                 "matched": 4096 if number < 3 else None,
                 "is_connected": number < 3,
                 "is_alive": number < 3,
+                "is_disk_low": False,
                 "supported_version": 2 if number < 3 else None,
             }
             for number in (1, 2, 3)
