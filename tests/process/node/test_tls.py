@@ -138,7 +138,7 @@ def test_both_ports_end_a_weaker_handshake(cluster: SecureCluster, kind: str) ->
 
 def test_no_other_user_of_the_host_reads_the_log(cluster: SecureCluster) -> None:
     for config in cluster.configs.values():
-        files = list(Path(config.directory).rglob("*"))
+        files = list((cluster.directory / config.directory).rglob("*"))
         assert files and {one.stat().st_mode & 0o077 for one in files} == {0}
 
 

@@ -53,6 +53,11 @@ class Backlog:
         self._rate = self._waited_s = 0.0
         self._has_shed = False
 
+    @property
+    def may_shed(self) -> bool:
+        """Whether the service has been behind for so long that its rate is known."""
+        return self._rate > 0
+
     def add(self, number: int, caller: str, position: int | None = None) -> None:
         """Count a message, by its number in the session."""
         if len(self._messages) < _MESSAGES_MAX:

@@ -223,7 +223,8 @@ class SessionState:
             adopt: Continues a direct call that is open when the client is taken back; takes its number and its token.
         """
         is_busy = self.pending or self.calls.waiting or self.room.queued or self._is_closing or self._commands
-        if self._native is not None and not (is_busy or self.calls.backlogs):
+        is_behind = any(one.may_shed for one in self.calls.backlogs.values())
+        if self._native is not None and not (is_busy or is_behind):
             self._driver.pause()
             self._native.lend()
             self.lent, self._adopt = self._native, adopt
