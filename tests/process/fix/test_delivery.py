@@ -112,7 +112,11 @@ def test_the_next_gateway_takes_a_proof_of_a_report_that_its_predecessor_has_res
     wait_for_session(venue, "asks", lambda one: not one.is_logged_on, "has left")
     replace_the_gateway(venue)
     with log_on(venue, "asks", next_out=peer.next_out) as peer:
-        peer.send(f"35=0|112={receive(peer, '1')[112]}")
+        # The Logon has the number 7, unless the log lacked the end of the last connection. Then there is a gap.
+        if (question := receive(peer, "1")).number > 8:
+            peer.send("35=2|7=7|16=7")
+            question = receive(peer, "1")
+        peer.send(f"35=0|112={question[112]}")
         wait_for_session(venue, "asks", lambda one: not one.undelivered, "has its proof")
 
 
