@@ -1,12 +1,17 @@
 """The stores get each message of a session once, whichever gateways copy it. Files and stores are real directories."""
 
 import os
+import shutil
 import time
 
 import pytest
 from life.edges.ground import dice_of
 from sequencer._records._fix_entries import encode_entry
+from sequencer.backup import _fix_messages
+from sequencer.backup._core_log import no_progress
 from sequencer.backup._fix_messages import verify_fix_messages
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._verification import verify_log
 from sequencer.errors import ConfigError
 from sequencer.fix import MessageFilter
 from sequencer.fix._archive import Archive, OpenDay
@@ -131,7 +136,7 @@ def test_a_verification_finds_each_damaged_object_and_each_gap(tmp_path):
         gateway.copy()
 
     def faults():
-        return [one.is_damage for one in verify_fix_messages(gateway.archive.store, "c")]
+        return [one.gap for one in verify_fix_messages(gateway.archive.store, "c")]
 
     assert faults() == []
     *earlier, last = sorted((tmp_path / "store").glob("clusters/c/fix/*/acme/5/0*"))
@@ -140,7 +145,49 @@ def test_a_verification_finds_each_damaged_object_and_each_gap(tmp_path):
         whole = path.read_bytes()
         for damaged in (b"", whole[:-1], whole + b"x", whole[:50] + b"?" + whole[51:]):
             path.write_bytes(damaged)
-            assert faults() == [True]
+            assert faults() == [""]
         path.unlink()
-        assert faults() == [False] * (path != last)
+        assert faults() == ["acme/5"] * (path != last)
         path.write_bytes(whole)
+
+
+def gaps_in(store, cluster="c"):
+    return [one.gap for one in verify_fix_messages(store, cluster)]
+
+
+def test_a_verification_finds_the_missing_end_of_a_day_and_a_missing_day_but_no_expired_one(tmp_path):
+    gateway = Files(tmp_path / "a", str(tmp_path / "store"))
+    for day in (10, 20, 30, 40):
+        gateway.begin(day)
+        for position in () if day == 30 else (day + 1, day + 2):
+            gateway.copy()
+            gateway.add(position)
+    store, (session,) = gateway.archive.store, (tmp_path / "store").glob("clusters/c/fix/*/acme")
+    assert gaps_in(store) == []
+    max(session.glob("20/0*")).unlink()
+    assert gaps_in(store) == ["acme/20"]
+    shutil.rmtree(session / "20")
+    assert gaps_in(store) == ["acme/20"]
+
+    archive = LogArchive(store, cluster="c")
+    assert "--accept acme/20" in verify_log(archive, ["acme/10"], no_progress).error
+    accepted = verify_log(archive, ["acme/20"], no_progress)
+    assert "acme/20" in accepted.warning and "acme/20" not in (accepted.error or "")
+
+    shutil.rmtree(session / "10")
+    assert gaps_in(store) == []
+
+
+def test_a_restored_cluster_continues_the_day_of_its_ancestor(tmp_path, monkeypatch):
+    gateway = Files(tmp_path / "a", str(tmp_path / "store"))
+    gateway.begin(5)
+    for position in (10, 20, 30):
+        gateway.add(position)
+        gateway.copy()
+    store, old = gateway.archive.store, max((tmp_path / "store").glob("clusters/c/fix/*/acme/5/0*"))
+    new = tmp_path / "store/clusters/d" / old.relative_to(tmp_path / "store/clusters/c")
+    new.parent.mkdir(parents=True)
+    old.rename(new)
+    assert gaps_in(store, "d") == ["acme/5"]
+    monkeypatch.setattr(_fix_messages, "line_of", lambda *_: [("d", None), ("c", 15)])
+    assert gaps_in(store, "d") == []

@@ -164,7 +164,8 @@ class BackupStores:
 
         Args:
             service: Read only the snapshots of this service, and neither log nor keys.
-            ignored: Services and gateway groups that need not be restorable.
+            ignored: Services and gateway groups that need not be restorable, and days of FIX sessions that may lack
+                messages, as `SESSION/DAY`.
             on_snapshots: Called with the bytes of snapshots that were read, and with all their bytes.
             on_log: The same for each log.
             on_keys: The same for the search for the keys of each store.
@@ -272,7 +273,7 @@ class BackupStores:
 
     def verify_logs(self, cluster: str | None = None) -> list[LogCheck]:
         """Check each stored log like `verify`, but read only those snapshots that a restore needs."""
-        return [verify_log(archive, (), no_progress) for archive in self._archives(cluster)]
+        return [verify_log(archive, (), no_progress, reads_fix=False) for archive in self._archives(cluster)]
 
     def delete_snapshot(
         self, service: str, position: int, *, cluster: str | None = None, descendant: str | None = None

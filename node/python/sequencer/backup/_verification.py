@@ -31,6 +31,7 @@ from sequencer.types import Position
 
 _SHOWN_MAX: Final = 10
 """Errors that are reported for one log. A missing key makes every part fail."""
+_FIX_GAP_ADVICE: Final = " Copy that day's objects from another store. If none has them, pass --accept {}."
 
 
 class SnapshotCopy(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,7 +140,9 @@ def verify_logs(
     ]
 
 
-def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnProgress) -> LogCheck:
+def verify_log(
+    archive: LogArchive, ignored: Collection[str], on_progress: OnProgress, *, reads_fix: bool = True
+) -> LogCheck:
     """Make the checks of a restore of `latest`, and read all other parts, core states, exports and FIX messages."""
     errors = _Errors()
     warning = None
@@ -157,8 +160,11 @@ def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnPro
     with warnings.noting():
         replacement_of(archive.store, archive.cluster)
     with errors.noting():
-        for fault in verify_fix_messages(archive.store, archive.cluster):
-            (errors if fault.is_damage else warnings).texts.append(fault.text)
+        for fault in verify_fix_messages(archive.store, archive.cluster) if reads_fix else ():
+            if fault.gap and fault.gap in ignored:
+                warnings.texts.append(fault.text)
+            else:
+                errors.texts.append(fault.text + (_FIX_GAP_ADVICE.format(fault.gap) if fault.gap else ""))
     warning = " ".join(warnings.texts[:_SHOWN_MAX]) or None
     states = CoreStates(archive.store, cluster=archive.cluster)
     for state, failed in archive.store.read_ahead(states.oldest(start), partial(_load, states)):

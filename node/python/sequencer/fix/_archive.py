@@ -18,15 +18,13 @@ import zlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from sequencer._records._fix_entries import Point, decode_entries
-from sequencer.backup._fix_messages import OBJECT_NAME
+from sequencer.backup._fix_messages import LINK_NAME, OBJECT_NAME
 from sequencer.fix._day_files import list_parts, part_path
 from sequencer.fix._days import LINK, list_days
 from sequencer.object_store import ObjectStore
-
-_LINK_NAME: Final = re.compile(rf".*/({LINK}-\d+-\d+-\d+)")
 
 
 class OpenDay(NamedTuple):
@@ -103,7 +101,7 @@ class Archive:
     def _list(self, folder: str) -> tuple[list[_Object], set[str]]:
         names = [one.name for one in self.store.scan(folder)]
         objects = (_Object(int(it[1]), int(it[2]), int(it[3]), it[0]) for it in _matches(OBJECT_NAME, names))
-        return sorted(objects), {it[1] for it in _matches(_LINK_NAME, names)}
+        return sorted(objects), {it[1] for it in _matches(LINK_NAME, names)}
 
 
 def fetch(

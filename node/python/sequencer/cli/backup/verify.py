@@ -124,6 +124,14 @@ def verify(
             help="First store again what is damaged or missing, from the other stores and from the selected nodes.",
         ),
     ] = False,
+    accepted: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--accept",
+            metavar="SESSION/DAY",
+            help="Day of a FIX session whose missing messages are lost for good; may be repeated.",
+        ),
+    ] = None,
     output: ItemsOption = Output.TEXT,
 ) -> None:
     """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
@@ -146,7 +154,7 @@ def verify(
         found = stores.verify(
             name,
             cluster=cluster,
-            ignored=ignored or (),
+            ignored=[*(ignored or ()), *(accepted or ())],
             on_snapshots=partial(show, "snapshots"),
             on_log=partial(show, "log"),
             on_keys=partial(show, "keys"),
