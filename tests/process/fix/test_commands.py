@@ -9,6 +9,7 @@ import itertools
 import json
 import re
 import shlex
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
@@ -33,7 +34,7 @@ from support.fix.operation import (
 )
 from support.fix.quickfix import Terms
 from support.fix.venue import GATEWAY, GROUP, UNTIMED, Venue, counterparties
-from support.fix.wire import Peer, order
+from support.fix.wire import Peer, order, timestamp
 from support.operator.plugin_stage import plugin_stage
 from support.processes.dev_cluster import wait_for
 from support.processes.gateways import GatewayProcess
@@ -189,6 +190,12 @@ def test_a_reset_needs_an_absent_counterparty_and_its_repetition_spares_the_next
     assert [re.findall(r"\|11=(\w+)", day) for day in days] == [["today"], ["yesterday"]]
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
     expect(printed(venue, "reset", "reset"), numbers=True)
+
+    whole = fix(venue, "log", "reset", "--from-time", timestamp(-3600))
+    days = sorted(venue.active().state.glob("**/reset/[0-9]*"), key=lambda one: int(one.name))
+    shutil.rmtree(days[1])
+    holed = fix(venue, "log", "reset", "--from-time", timestamp(-3600))
+    assert [(one.code, "|11=today|" in one.out) for one in (whole, holed)] == [(0, True), (1, False)]
 
 
 def test_a_delayed_reset_is_refused_after_the_session_has_traded(venue):

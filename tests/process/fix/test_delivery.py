@@ -17,6 +17,7 @@ from support.processes.dev_cluster import WAIT_S
 def venue(tmp_path_factory):
     parties = counterparties(
         *map(Terms, ("DEAD", "DEAF", "GONE", "STAYS", "AWAY", "LATER", "ASKS", "CUT", "TAKER")),
+        *map(Terms, ("OLDEST", "NEWEST")),
         confirm_every_s=1,
     )
     with run_venue(
@@ -87,6 +88,25 @@ def test_an_answer_from_behind_a_gap_confirms_no_report_that_was_never_sent(venu
         receive(peer, "0")
     assert wait_for_session(venue, name, lambda one: not one.address, "has left").undelivered == 1
     assert repeated(venue, name) == ["resting"]
+
+
+@pytest.mark.parametrize(("name", "asked"), [("oldest", 0), ("newest", 1)])
+def test_a_resend_of_some_reports_confirms_none_of_the_others(venue, name, asked):
+    with log_on(venue, name) as peer:
+        for one in ("first", "second"):
+            trade(peer, one, symbol=TRADED_SYMBOL)
+        log_out(peer)
+    with log_on(venue, "taker", "141=Y") as taker:
+        taker.send(*(order(f"{name}-{one}", symbol=TRADED_SYMBOL, side="2") for one in range(2)))
+        wait_for_session(venue, name, lambda one: one.undelivered == 2, "has both fills")
+    with log_on(venue, name, next_out=peer.next_out) as peer:
+        number = receive(peer, "1").number - 3 + asked
+        peer.send(f"35=2|7={number}|16={number}")
+        assert receive(peer, "8")[11] == ("first", "second")[asked]
+        peer.send(f"35=0|112={receive(peer, '1')[112]}", "35=1|112=read")
+        receive(peer, "0")
+    assert wait_for_session(venue, name, lambda one: not one.address, "has left").undelivered == 2
+    assert repeated(venue, name) == ["first", "second"]
 
 
 def test_a_report_that_a_killed_gateway_may_not_have_written_needs_a_resend(venue):

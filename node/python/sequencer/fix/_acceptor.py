@@ -49,7 +49,7 @@ class Acceptor:
         handshakes: The other connections, oldest first, and whether each has sent its Logon.
         waiting: Connections with work that could not be done yet, in their order.
         delivered_below: Each counterparty has proved to this gateway that it has the messages below this number.
-        unwritten: For a session, the number of its newest report that no connection of any gateway has got.
+        unwritten: For a session, the number of its oldest report that no connection of any gateway has got, or 0.
         inherited: The sessions that the last gateway has left logged on, until their end is in the log.
         is_leaving: Whether the gateway is about to give up its role, and so admits nobody.
         counts: Events that the log does not show, by session and kind; those of no session have an empty name.
@@ -108,7 +108,8 @@ class Acceptor:
                 self._written[connection] = None
             is_away = connection is None or not session.is_logged_on
             is_probe = session.name in self.inherited and entry[3] == HEARTBEAT
-            if is_away and self._role_epoch and (entry[3] not in SESSION_CODES or is_probe):
+            is_first = entry[3] not in SESSION_CODES and not self.unwritten.get(session.name)
+            if is_away and self._role_epoch and (is_first or is_probe):
                 self.unwritten[session.name] = entry[0]
 
     def on_record(self, record: Record) -> None:

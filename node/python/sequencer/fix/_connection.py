@@ -102,7 +102,7 @@ class Connection(asyncio.Protocol):
         self._silenced_ns: int | None = None
         self._is_full = self._is_closed = self._is_leaving = self._has_garbled = False
         self._has_published_request = False
-        self._void_below = 0
+        self._void_below = self._opened_at = 0
         self._kept_ns = 0
         self._next_step: asyncio.Handle | None = None
 
@@ -173,6 +173,7 @@ class Connection(asyncio.Protocol):
         # fault: logon-counts-as-a-resend/2, closed-socket-gets-the-reports/2, logout-counts-as-a-proof/2
         unproven = last if last and last >= self._acceptor.delivered_below[self._name] else None
         self._session.open(number, unproven)
+        self._opened_at = number
         self._guard.on_opened(self._clocks()[1])
         self._acceptor.waiting[self] = None
 
@@ -264,7 +265,7 @@ class Connection(asyncio.Protocol):
     def _note_proof(self) -> None:
         # fault: buffers-count-as-delivered/2
         below, guard = self._session.delivered_below, self._guard
-        if self._name in self._acceptor.unwritten:
+        if self._acceptor.unwritten.get(self._name):
             # The counterparty has answered from behind a gap, and has not asked for it yet.
             self._void_below = below
         if below > self._acceptor.delivered_below.get(self._name, below):
@@ -401,7 +402,9 @@ class Connection(asyncio.Protocol):
             if not self._session.write(entry, clocks):
                 break
             if entry[0] == self._acceptor.unwritten.get(self._name):
-                del self._acceptor.unwritten[self._name]
+                self._acceptor.unwritten[self._name] = self._state.unsent.first_between(
+                    entry[0], self._opened_at
+                )
         if not entries:
             # fault: gap-fill-passes-missing-messages/3
             self._on_missing(number, files.trouble)

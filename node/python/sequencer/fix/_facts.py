@@ -88,7 +88,7 @@ class SessionState(msgspec.Struct, kw_only=True):
     """Set from `Step.asks_for_unsent` until an incoming number counts. Otherwise a snapshot lacks it, as in 0.3.0."""
     unsent: Unsent = msgspec.field(default_factory=Unsent)
     unwritten: int | msgspec.UnsetType = msgspec.UNSET
-    """Number of the newest report that no connection has got, as far as the log knows. Needs `keeps_all_unsent`."""
+    """Number of the oldest report that no connection has got, as far as the log knows. Needs `keeps_all_unsent`."""
     discarded: int = 0
     """At most this many unsent messages have found no room, and got no new number.
 

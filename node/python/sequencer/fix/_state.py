@@ -436,7 +436,7 @@ class FixState:
             if code not in SESSION_CODES and self._keeps_unsent:
                 session.unsent.add(entry, keeps_all=self.facts.keeps_all_unsent is True)
                 if not session.is_logged_on and self.facts.keeps_all_unsent:
-                    session.unwritten = entry[0]
+                    session.unwritten = session.unwritten or entry[0]
             self._listener.on_entry(session, entry, data, position)
 
     def _check_mapping(self, session: SessionState) -> None:

@@ -66,6 +66,11 @@ class Unsent(msgspec.Struct, array_like=True):
         """Return how many of the messages have this number or a higher one."""
         return len(self.entries) - bisect.bisect_left(self.entries, (number,))
 
+    def first_between(self, above: int, below: int) -> int:
+        """Return the lowest number between two others that is kept; 0 for none."""
+        count = bisect.bisect_left(self.entries, (above + 1,))
+        return next((one[0] for one in self.entries[count : count + 1] if one[0] < below), 0)
+
     def last_below(self, number: int) -> int:
         """Return the highest number below this one that is kept; 0 for none."""
         count = bisect.bisect_left(self.entries, (number,))

@@ -106,7 +106,7 @@ def log(
 
     It reads those since the last reset, and with a time all that the gateway keeps.
     An outgoing message is shown once, when it gets its number, also if the counterparty is absent.
-    With --state or --stored, it fails if messages may be missing.
+    It fails if messages may be missing.
 
     Example: sequencer fix log acme --text order-17
     """
