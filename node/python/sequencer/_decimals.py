@@ -97,6 +97,8 @@ def find_values(kind: type[T], value: object, where: str) -> Iterator[tuple[str,
             waiting += ((f"{path}.{name}", getattr(one, name)) for name in one.__struct_fields__)
         elif dataclasses.is_dataclass(one):
             waiting += ((f"{path}.{it.name}", getattr(one, it.name)) for it in dataclasses.fields(one))
+        elif fields := getattr(one, "__attrs_attrs__", None):
+            waiting += ((f"{path}.{it.name}", getattr(one, it.name)) for it in fields)
         elif isinstance(one, Mapping):
             waiting += ((f"{path}[...]", it) for pair in one.items() for it in pair)
         elif isinstance(one, tuple | list | Set):

@@ -19,6 +19,8 @@ from sequencer.reader import StopReading
         ("/bank?host=db.example.com", {}, "verify-full"),
         ("/bank", {"PGHOST": "db.example.com"}, "verify-full"),
         ("db.example.com/bank?sslmode=disable", {}, "disable"),
+        ("db.example.com/bank?ssl=false", {}, "prefer"),
+        ("db.example.com/bank?ssl=false", {"PGSSLMODE": "verify-full"}, "verify-full"),
         ("db.example.com/bank", {"PGSSLMODE": "prefer"}, None),
         ("localhost:5432/bank", {}, None),
         ("[::1]:5432/bank", {}, None),

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Annotated, Any, TypedDict
 
+import attrs
 import msgspec
 import pytest
 from sequencer.client.messages import encode_message
@@ -126,10 +127,16 @@ def test_no_value_of_json_is_dropped(text):
     assert found == Order((Leg("A", 2),), price=Decimal("0.10000000000000000001"))
 
 
+@attrs.frozen
+class Stage:
+    at: datetime
+
+
 @message(schema=819)
 class Plan(msgspec.Struct, frozen=True):
     due: dict[str, list[datetime]] = {}
     local: Annotated[datetime, msgspec.Meta(tz=False)] | None = None
+    stage: Stage | None = None
 
 
 def test_a_time_needs_a_zone_unless_its_field_is_local():
@@ -137,3 +144,5 @@ def test_a_time_needs_a_zone_unless_its_field_is_local():
     assert encode_message(Plan({"a": [local.replace(tzinfo=UTC)]}, local))
     with pytest.raises(RejectedError, match="`due` needs a time zone"):
         encode_message(Plan({"a": [local]}))
+    with pytest.raises(RejectedError, match="`stage` needs a time zone"):
+        encode_message(Plan(stage=Stage(local)))

@@ -100,9 +100,11 @@ def _is_local(host: str) -> bool:
 
 def _choose_trust(given: dict[str, str], hosts: str) -> None:
     """Set `sslmode`, which verifies a server on another host by default, and `sslrootcert` for the system's CAs."""
+    # Such a parameter that demands nothing takes no demand of the environment away.
+    spelled = dict.fromkeys(("false", "0"), os.environ.get("PGSSLMODE") or "prefer")
+    spelled |= dict.fromkeys(("true", "1", ""), "require")
     for name in filter(given.__contains__, ("ssl", "requiressl")):
         value = given.pop(name).lower()
-        spelled = {"false": "prefer", "0": "prefer", "true": "require", "1": "require", "": "require"}
         given.setdefault("sslmode", spelled.get(value, value))
     mode, root = (
         given.get(name, os.environ.get(f"PG{name.upper()}", "")) for name in ("sslmode", "sslrootcert")
