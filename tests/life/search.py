@@ -84,9 +84,9 @@ def _unwatched_leaks(history):
     """Stop the checks of active replicas once a release creates money: the oracle knows no halt at a violation."""
     check = InvariantWatch._check
 
-    def check_sound(watch, now_s):
+    def check_sound(watch, *arguments):
         if not (isinstance(history, History) and any(one.rules.leak for one in history.releases)):
-            check(watch, now_s)
+            check(watch, *arguments)
 
     return mock.patch.object(InvariantWatch, "_check", check_sound)
 

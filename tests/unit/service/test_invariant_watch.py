@@ -44,15 +44,16 @@ def test_only_the_cpu_time_of_a_copy_delays_the_next_check(bank, monkeypatch, co
     monkeypatch.setattr(_invariant_watch, "thread_cpu_s", itertools.count(0, copy_cpu_s).__next__)
     monkeypatch.setattr(ProcessCopies, "run", lambda *_: True)
     watch = InvariantWatch(leader, host.settings, host.invariants._follower, busy)
-    watch._check(0.0)
-    watch._finish(CopyOutcome(position=1, result="[]"), 1.0)
-    assert watch._due_s == pytest.approx(1 + rest_s)
+    lane = watch._lanes[""]
+    watch._check(lane, 0.0)
+    watch._finish(lane, CopyOutcome(position=1, result="[]"), 1.0)
+    assert lane.due_s == pytest.approx(1 + rest_s)
 
 
 def test_a_check_that_does_not_end_counts_as_failed(bank, monkeypatch):
     host, _ = bank.start_version(Small, 1)
     monkeypatch.setattr(_invariant_watch, "Request", lambda *_: None)
-    monkeypatch.setattr(type(host.kernel), "violations", lambda _: threading.Event().wait(60))
+    monkeypatch.setattr(type(host.kernel), "violations", lambda *_: threading.Event().wait(60))
     watch = InvariantWatch(None, host.settings, host.invariants._follower, SYSTEM)
     try:
         found = [watch.turn(now_s, may_check=True) or watch.is_failing for now_s in (0.0, 10.0, 40.0)]

@@ -6,9 +6,9 @@ log, and the status. The node, hosts, kernels and files are real.
 
 import dataclasses
 import errno
+import mmap
 import os
 import random
-import signal
 from unittest.mock import Mock
 
 import pytest
@@ -27,6 +27,7 @@ from support.processes.dev_cluster import wait_for
 
 BUG, CORRECTION, LATE_BUG = 13, 0, 17
 ADDS_UP = "Till.adds_up"
+GATE = []
 
 
 class Right(StateMachine, name="Till"):
@@ -207,28 +208,46 @@ def test_a_check_without_a_result_is_unknown_to_doctor_until_one_succeeds(make_b
     assert not codes(till)
 
 
-def test_the_log_names_an_invariant_that_does_not_end(make_bank, monkeypatch):
-    here = os.getpid()
+class Slow(Creating, name="Till"):
+    @invariant
+    def adds_up(self):
+        while self.deposited == 2 and not GATE[0][0]:
+            pass
+        return self.deposited < 100
 
-    def endless(_kernel):
-        while os.getpid() != here:
-            signal.pause()
-        return []
+    @invariant
+    def is_exact(self):
+        return self.cents == self.deposited
 
-    def look():
-        bank.cluster.run(0.5)
-        return next((call.kwargs["extra"]["facts"] for call in warning.mock_calls if call.kwargs), None)
 
-    bank, _ = make_bank()
-    watch, warning = bank.replicas[10].host.invariants, Mock()
-    monkeypatch.setattr(_invariant_watch, "_OVERDUE_S", 0.01)
-    monkeypatch.setattr(_invariant_watch._LOG, "warning", warning)
-    monkeypatch.setattr(watch, "_environment", dataclasses.replace(watch._environment, forks=True))
-    monkeypatch.setattr(type(watch._follower.kernel), "violations", endless)
-    bank.deposit(1)
-    assert wait_for(look, "the warning") == {"runs": endless.__qualname__}
-    bank.cluster.run_until(lambda: watch.is_failing)
-    watch.close()
+@pytest.mark.parametrize(("cents", "violated"), [(BUG, "Till.is_exact"), (100, ADDS_UP)])
+def test_an_overdue_invariant_is_named_delays_no_other_and_still_counts(
+    tmp_path, monkeypatch, cents, violated
+):
+    def after_a_step(condition):
+        return lambda: bank.cluster.run(0.5) or condition() or None
+
+    # A copy closes all files, but it shares this memory.
+    GATE[:], bank, warning = [mmap.mmap(-1, 1)], SwitchingBank(tmp_path), Mock()
+    watch, other = (host.invariants for host in bank.start_version(Slow, 1))
+    monkeypatch.setattr(other, "turn", Mock())
+    try:
+        bank.deposit(1)
+        bank.cluster.run(5)
+        monkeypatch.setattr(_invariant_watch._LOG, "warning", warning)
+        monkeypatch.setattr(watch, "_environment", dataclasses.replace(watch._environment, forks=True))
+        bank.deposit(1)
+        bank.cluster.run_until(lambda: watch._lanes[""].copies.is_running)
+        wait_for(lambda: watch.turn(0, may_check=False) or watch._lanes[""].running or None, "its start")
+        bank.cluster.run_until(lambda: watch.is_failing)
+        assert warning.mock_calls[0].kwargs["extra"]["facts"] == {"runs": ADDS_UP}
+        bank.deposit(cents)
+        GATE[0][0] = violated == ADDS_UP
+        wait_for(after_a_step(lambda: bank.records(InvariantsChecked)), "the report")
+        assert watch.violated == (violated,)
+    finally:
+        watch.close()
+        bank.kill()
 
 
 def test_an_older_epoch_goes_on_with_a_finding(make_bank):

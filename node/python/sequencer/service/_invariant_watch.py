@@ -2,15 +2,13 @@
 
 A check follows each change of the state, as far as a budget of its own allows. So digests and snapshots never put it
 off for long, and it delays none of them. `_violations` halts the replica at the report.
+
+Invariant: no invariant keeps the others from being checked. One that is overdue keeps its copy, and a lane of its own.
 """
 
 import logging
 import math
-import signal
-import traceback
-from itertools import takewhile
-from pathlib import Path
-from types import FrameType
+from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
@@ -39,8 +37,32 @@ _AGAIN_S: Final = 1.0
 _FAILED_S: Final = 60.0
 """Rest after a copy that has ended early, for instance without memory."""
 _OVERDUE_S: Final = 30.0
-"""A check that runs this long goes on, but may never end."""
-_PACKAGE: Final = str(Path(__file__).parents[1])
+"""An invariant that runs this long goes on, but may never end."""
+
+
+@dataclass
+class _Lane:
+    """Invariants that are checked together, with a budget of their own.
+
+    Attributes:
+        only: The one slow invariant of this lane; empty in the lane of all others.
+        held_at: For each violated invariant, the newest checked position at which it held; 0 for none.
+        position: Position of the last result; 0 for none.
+        checked: What tells the state of the last check from a later one.
+        running: The invariant that the copy runs; empty if it has named none.
+        overdue_s: When that one has run for too long.
+    """
+
+    only: str = ""
+    copies: ProcessCopies = field(default_factory=ProcessCopies)
+    held_at: dict[str, int] = field(default_factory=dict)
+    position: int = 0
+    checked: object = None
+    running: str = ""
+    has_failed: bool = False
+    pause_s: float = 0.0
+    due_s: float = -math.inf
+    overdue_s: float = math.inf
 
 
 class InvariantWatch:
@@ -51,19 +73,13 @@ class InvariantWatch:
     ) -> None:
         self._settings, self._follower, self._environment = settings, follower, environment
         self._request = Request(leader, self._on_reply)
-        self._copies = ProcessCopies()
-        self._held_at: dict[str, int] = {}
-        """For each violated invariant, the newest checked position of the epoch at which it held; 0 for none."""
+        self._lanes = {"": _Lane()}
+        self._epoch = 0
+        """Epoch that the lanes check."""
         self._result: InvariantsChecked | None = None
-        self._checked: object = None
-        """What tells the state of the last check from a later one."""
         self._told: object = None
         """The result on which the leader has ruled, and the newest record at that time."""
-        self._epoch = 0
-        """Epoch of the last check."""
-        self._has_failed = False
-        self._pause_s = 0.0
-        self._due_s = self._send_s = -math.inf
+        self._send_s = -math.inf
 
     @property
     def violated(self) -> tuple[str, ...]:
@@ -77,92 +93,103 @@ class InvariantWatch:
     def is_failing(self) -> bool:
         """Whether the last check of the active state has given no result, or is overdue."""
         kernel = self._follower.kernel
-        return self._has_failed and kernel.is_in_charge and kernel.has_invariants
+        has_failed = any(lane.has_failed for lane in self._lanes.values())
+        return has_failed and kernel.is_in_charge and kernel.has_invariants
 
     def turn(self, now_s: float, *, may_check: bool) -> None:
-        """Take the result of a check, begin the next one if it is due, and report news.
+        """Take the results of checks, begin those that are due, and report news.
 
         Args:
             may_check: Whether the replica answers with a confirmed state, and has the memory for a copy.
         """
-        if self._copies.is_running:
-            for outcome in self._copies.turn():
-                if outcome.is_final:
-                    self._finish(outcome, now_s)
-                else:
-                    _LOG.warning("an invariant has not ended", extra={"facts": {"runs": outcome.error}})
-            # A result has moved that time.
-            if now_s >= self._due_s + _OVERDUE_S and not self._has_failed:
-                self._has_failed = True
-                _LOG.warning("the check of the invariants is overdue")
-        elif may_check and now_s >= self._due_s:
-            self._check(now_s)
+        if may_check and (epoch := self._follower.kernel.epoch) != self._epoch:
+            # Other code may run now, and other replicas may have checked the epochs between.
+            self.close()
+            self._lanes, self._epoch = {"": _Lane(due_s=self._lanes[""].due_s)}, epoch
+        for lane in self._lanes.values():
+            if lane.copies.is_running:
+                self._follow(lane, now_s)
+            elif may_check and now_s >= lane.due_s:
+                self._check(lane, now_s)
         if may_check and self._result is not None:
             self._report(self._result, now_s)
 
     def close(self) -> None:
-        """End a check that is still running."""
-        self._copies.kill()
-        self._copies.wait()
+        """End the checks that are still running."""
+        for lane in self._lanes.values():
+            lane.copies.kill()
+            lane.copies.wait()
 
-    def _check(self, now_s: float) -> None:
+    def _check(self, lane: _Lane, now_s: float) -> None:
         kernel = self._follower.kernel
-        self._due_s = now_s + _EVERY_S_MIN
+        lane.due_s = now_s + _EVERY_S_MIN
         # A timer changes the state without an input.
-        state = id(kernel), kernel.epoch, kernel.active, kernel.first_timer_ns
-        if state == self._checked:
+        state = id(kernel), kernel.active, kernel.first_timer_ns
+        if state == lane.checked:
             return
-        self._checked, self._epoch = state, kernel.epoch
+        lane.checked = state
         if not kernel.has_invariants and self._result is None and not self._follower.violations.newest_at:
             return
+        forks = self._environment.forks and kernel.has_invariants
+
+        def wants(name: str) -> bool:
+            if (is_own := self._lane_of(name) is lane) and forks:
+                lane.copies.tell(CopyOutcome(position=kernel.position, is_final=False, result=name))
+            return is_own
 
         def work(outcome: CopyOutcome) -> None:
-            outcome.result = msgspec.json.encode(kernel.violations()).decode()
+            outcome.result = msgspec.json.encode(kernel.violations(wants)).decode()
 
-        def tell_place(_: int, frame: FrameType | None) -> None:
-            codes = (one.f_code for one, _ in traceback.walk_stack(frame))
-            inner = takewhile(lambda one: one is not work.__code__, codes)
-            own = [one.co_qualname for one in inner if not one.co_filename.startswith(_PACKAGE)]
-            self._copies.tell(CopyOutcome(position=kernel.position, is_final=False, error=" in ".join(own)))
-
-        def work_in_copy(outcome: CopyOutcome) -> None:
-            signal.signal(signal.SIGALRM, tell_place)
-            signal.setitimer(signal.ITIMER_REAL, _OVERDUE_S)
-            work(outcome)
-
-        if self._environment.forks and kernel.has_invariants:
+        if forks:
             began_s = thread_cpu_s()
-            if not self._copies.run(kernel.position, work_in_copy):
-                self._checked, self._has_failed = None, True
-            self._pause_s = thread_cpu_s() - began_s - _SMALL_PAUSE_S
+            if not lane.copies.run(kernel.position, work):
+                lane.checked, lane.has_failed = None, True
+            lane.pause_s = thread_cpu_s() - began_s - _SMALL_PAUSE_S
+            lane.running, lane.overdue_s = "", now_s + _OVERDUE_S
         else:
             work(outcome := CopyOutcome(position=kernel.position))
-            self._finish(outcome, now_s)
+            self._finish(lane, outcome, now_s)
 
-    def _finish(self, outcome: CopyOutcome, now_s: float) -> None:
-        rest_s = max(_EVERY_S_MIN, _REST * outcome.cpu_s, _PAUSE_REST * self._pause_s)
-        self._due_s, self._has_failed = now_s + rest_s, not outcome.result
-        if self._has_failed:
-            self._checked, self._due_s = None, now_s + max(rest_s, _FAILED_S)
+    def _lane_of(self, invariant: str) -> _Lane:
+        return self._lanes.get(invariant, self._lanes[""])
+
+    def _follow(self, lane: _Lane, now_s: float) -> None:
+        for outcome in lane.copies.turn():
+            if outcome.is_final:
+                self._finish(lane, outcome, now_s)
+            else:
+                lane.running, lane.overdue_s = outcome.result, now_s + _OVERDUE_S
+        if now_s < lane.overdue_s:
+            return
+        lane.has_failed, lane.overdue_s = True, math.inf
+        _LOG.warning("an invariant has not ended", extra={"facts": {"runs": lane.running}})
+        if lane.running and not lane.only:
+            others = _Lane(held_at=lane.held_at, position=lane.position)
+            lane.only = name = lane.running
+            lane.held_at = {name: others.held_at.pop(name)} if name in others.held_at else {}
+            self._lanes = {**self._lanes, name: lane, "": others}
+
+    def _finish(self, lane: _Lane, outcome: CopyOutcome, now_s: float) -> None:
+        rest_s = max(_EVERY_S_MIN, _REST * outcome.cpu_s, _PAUSE_REST * lane.pause_s)
+        lane.due_s, lane.overdue_s, lane.has_failed = now_s + rest_s, math.inf, not outcome.result
+        if lane.has_failed:
+            lane.checked, lane.due_s = None, now_s + max(rest_s, _FAILED_S)
             _LOG.warning("the invariants could not be checked", extra={"facts": {"why": outcome.failure}})
             return
-        found = {invariant_of(one): one for one in msgspec.json.decode(outcome.result, type=list[str])}
-        before = 0
-        if self._result is not None and self._result.epoch == self._epoch:
-            before = self._result.position
-        else:
-            # Other replicas may have checked the epochs between.
-            self._held_at = {}
-        for name in found.keys() - self._held_at.keys():
+        reasons = msgspec.json.decode(outcome.result, type=list[str])
+        found = {name: why for why in reasons if self._lane_of(name := invariant_of(why)) is lane}
+        for name in found.keys() - lane.held_at.keys():
             # Only this log gets the reason, which may quote values of the state.
-            facts = {"why": found[name], "position": outcome.position, "held_at": before}
+            facts = {"why": found[name], "position": outcome.position, "held_at": lane.position}
             _LOG.error("an invariant is violated", extra={"facts": facts})
-        self._held_at = {name: self._held_at.get(name, before) for name in found}
+        lane.held_at = {name: lane.held_at.get(name, lane.position) for name in found}
+        lane.position = outcome.position
+        held_at = {name: at for one in self._lanes.values() for name, at in one.held_at.items()}
         self._result = InvariantsChecked(
             position=outcome.position,
-            held_at=max(self._held_at.values(), default=0),
+            held_at=max(held_at.values(), default=0),
             epoch=self._epoch,
-            violated=fitting_text(",".join(sorted(found)) + ",").rpartition(",")[0],
+            violated=fitting_text(",".join(sorted(held_at)) + ",").rpartition(",")[0],
         )
 
     def _report(self, result: InvariantsChecked, now_s: float) -> None:

@@ -235,8 +235,8 @@ class NativeKernel(EngineView):
         """Whether the state machine lists `INVARIANTS`."""
         return bool(getattr(self._class, "HAS_INVARIANTS", False))
 
-    def violations(self) -> list[str]:
-        """Check the invariants; see `Kernel.violations`."""
+    def violations(self, wants: Callable[[str], bool] = bool) -> list[str]:  # as in `Kernel`
+        """Check all invariants, which run as one; see `Kernel.violations`."""
         if self.stopped is not None:
             raise self.stopped
         return list(self._native.violations()) if self.has_invariants else []

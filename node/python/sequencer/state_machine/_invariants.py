@@ -5,6 +5,7 @@ unless the host lacks memory.
 """
 
 import inspect
+from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, TypeVar
 
@@ -48,7 +49,12 @@ class _Copies:
 
 # fault: invariants-do-not-run
 def find_violations(
-    running: RunningMachines, position: Position, time_ns: int, *, has_guard: bool
+    running: RunningMachines,
+    position: Position,
+    time_ns: int,
+    wants: Callable[[str], bool],
+    *,
+    has_guard: bool,
 ) -> list[str]:
     """Return the violated invariants, each as `Machine.method: reason`."""
     found = []
@@ -58,6 +64,8 @@ def find_violations(
         moment = Look(copies, position, time_ns)
         for cls in running.classes:
             for name in cls._spec.invariants:
+                if not wants(f"{cls._spec.name}.{name}"):
+                    continue
                 if has_guard:
                     _guard.watch(lambda: None)
                 try:

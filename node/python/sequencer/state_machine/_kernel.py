@@ -4,7 +4,7 @@ The kernel is pure: it uses no clock, files, sockets or threads. `sequencer.serv
 outputs; `sequencer.testing` does the same in a test. `_apply` describes how the log is applied.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Self, TypeVar
 
@@ -131,8 +131,11 @@ class Kernel(Switching):
         """Whether a running state machine has a method marked with `@invariant`."""
         return any(cls._spec.invariants for cls in self._machines.classes)
 
-    def violations(self) -> list[str]:
+    def violations(self, wants: Callable[[str], bool] = bool) -> list[str]:
         """Run the methods marked with `@invariant`; this takes as long as copying the attributes that they read.
+
+        Args:
+            wants: Gets `Machine.method` just before that one would run, and says whether it does.
 
         Returns:
             The violated ones, each as `Machine.method: reason`. The reason may contain values of the state.
@@ -143,7 +146,9 @@ class Kernel(Switching):
         if self.stopped is not None:
             raise self.stopped
         with exact_decimals(self._is_exact):
-            return find_violations(self._machines, self.position, self.time_ns, has_guard=self._has_guard)
+            return find_violations(
+                self._machines, self.position, self.time_ns, wants, has_guard=self._has_guard
+            )
 
     def look_for_changes(self) -> None:
         """Detect sequenced queries that change the state, by comparing it before and after each of them.
