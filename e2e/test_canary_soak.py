@@ -22,7 +22,7 @@ from e2e.soak import trade_and_audit
 pytestmark = pytest.mark.soak
 
 FAULTS = {
-    "RarelyFaulty": r"NewOrder\(.*number=\d*0000, .*gets OrderAccepted",
+    "RarelyFaulty": r"NewOrder gets OrderAccepted with other values",
     "Crashing": r"the new version fails: its process ended with signal 11",
     "Slow": r"needs \d+ µs for a message \(p99\)",
     "Leaking": r"CrashLoopBackOff|OOMKilled|lack of memory|has started \d+ times",

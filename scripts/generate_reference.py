@@ -80,7 +80,7 @@ CONFIG_TAIL = """\
 - The node's own entry in `founders` has the same `data`. No id and no `data` appears twice.
 - `advertise` is required if `listen` is a wildcard address, such as `0.0.0.0`.
 - `credentials` contains an entry with the role `peer`, unless `insecure` is true.
-- `admin_token_file` is required if `admin` is not a loopback address, unless `insecure` is true.
+- `admin_token_file` is required without TLS, unless `insecure` is true or `admin` is empty.
 - `timing.heartbeat_ms` is at most a third of `timing.election_timeout_ms`.
 - `limits.segment_bytes`, `limits.uncommitted_bytes` and `limits.inflight_bytes` are each large enough for the largest
   message, and `limits.buffer_bytes` is at least about twice `limits.uncommitted_bytes`.

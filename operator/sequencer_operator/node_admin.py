@@ -6,6 +6,7 @@ nothing.
 """
 
 import asyncio
+import json
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -28,6 +29,7 @@ from sequencer_operator.plan.backup_facts import BackupFacts, RestoreStep
 from sequencer_operator.plan.facts import NodeFacts, PodFacts
 from sequencer_operator.plan.log_facts import CanaryFacts
 from sequencer_operator.plan.secondary_facts import MemberReport, ProgramReport
+from sequencer_operator.plan.wordings import without_values
 
 logger = logging.getLogger(__name__)
 K = TypeVar("K")
@@ -299,7 +301,7 @@ class NodeAdmin:
                 if answer.status != status:
                     logger.debug("%s answered with HTTP status %d", url, answer.status)
                     return None
-                found: JsonObject = await answer.json(content_type=None)
+                found: JsonObject = await answer.json(content_type=None, loads=_load)
                 return found
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
             logger.debug("cannot read %s: %r", url, error)
@@ -316,7 +318,7 @@ class NodeAdmin:
                 timeout=aiohttp.ClientTimeout(total=ORDER_S_MAX),
                 **options,
             ) as answer:
-                found: JsonObject = await answer.json()
+                found: JsonObject = await answer.json(loads=_load)
                 if answer.status != 200:
                     raise OrderRefusedError(
                         str(found.get("kind", answer.status)), str(found.get("message", ""))
@@ -326,6 +328,12 @@ class NodeAdmin:
             raise OrderRefusedError(
                 "unavailable", f"No valid response from the node at {address}: {error!r}."
             ) from error
+
+
+def _load(text: str) -> JsonObject:
+    """Decode an answer. Whoever reads a status, an Event or this process's log may not read the values of messages."""
+    found: JsonObject = without_values(json.loads(text))
+    return found
 
 
 def _converted(pages: dict[K, JsonObject | None], convert: Callable[[JsonObject], T]) -> dict[K, T]:

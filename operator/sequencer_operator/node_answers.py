@@ -303,21 +303,19 @@ def canary_facts(found: JsonObject) -> CanaryFacts:
 
 
 def _difference(found: JsonObject) -> str:
-    """Describe a difference in one sentence."""
+    """Describe a difference in one sentence, without the values of its messages."""
 
     def show(answer: JsonObject | None) -> str:
         if answer is None:
             return "nothing"
-        fields = ", ".join(f"{name}={value}" for name, value in (answer["fields"] or {}).items())
-        return f"{answer['name'] or answer['schema_id']}({fields})"
+        return str(answer["name"] or f"a message of schema {answer['schema_id']}")
 
     if found["what"] == "stop":
         failing = "the new version" if found["input"] is None else show(found["input"])
         return f"At position {found['position']}, {failing} fails: {found['detail']}"
-    return (
-        f"At position {found['position']}, {show(found['input'])} gets {show(found['computed'])} instead of "
-        f"{show(found['logged'])}."
-    )
+    computed, logged = show(found["computed"]), show(found["logged"])
+    how = "with other values" if computed == logged else f"instead of {logged}"
+    return f"At position {found['position']}, {show(found['input'])} gets {computed} {how}."
 
 
 def backup_facts(status: JsonObject) -> BackupFacts:

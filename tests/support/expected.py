@@ -17,7 +17,7 @@ _TEST, _NEXT = "=== ", "\n---\n"
 _VARYING = {
     "TMP": re.compile(r"/[^\s:'\"`=]*pytest-of-[^/]+/pytest-\d+(/popen-gw\d+)?/[\w.-]*\w"),
     "ROOT": re.compile(re.escape(str(_ROOT))),
-    "": re.compile(r" \([\w.<>-]+, line \d+(, and then [\w.<>-]+, line \d+)?\)"),
+    "": re.compile(r" \([\w.<>-]+, line \d+(, and then [\w.<>-]+, line \d+)?\)|[«»]"),
     "ID": re.compile(r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b"),
 }
 _NUMBER = re.compile(r"\b(0x)?[0-9a-f]{8,}\b|\d+([,.]\d+)*( ?(ns|us|µs|ms|s|B|KiB|MiB|GiB|TiB)\b)?")
@@ -28,8 +28,8 @@ _running = None
 def expect(text, *, numbers=False):
     """Compare a text, or the message of an exception, with the recorded one.
 
-    Spaces, line breaks, temporary directories, UUIDs and the line at which a handler has failed do not count. Numbers
-    and digests count only with `numbers`.
+    Spaces, line breaks, temporary directories, UUIDs, the marks around values and the line at which a handler has
+    failed do not count. Numbers and digests count only with `numbers`.
     """
     __tracebackhide__ = True
     text = str(text)

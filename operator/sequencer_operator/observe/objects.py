@@ -18,7 +18,7 @@ from sequencer_operator.plan.names import (
     members_name,
 )
 from sequencer_operator.plan.times import created_at, optional_time
-from sequencer_operator.plan.wordings import NO_LOG, Wording
+from sequencer_operator.plan.wordings import NO_LOG, Wording, without_values
 
 _SIGNALLED: Final = 128
 """Exit codes above this one mean a signal, with that number added."""
@@ -36,6 +36,8 @@ _STUCK = {
 }
 _LACKS_OBJECT: Final = "CreateContainerConfigError"
 """The Secret or ConfigMap may come with the same apply."""
+_CRASH = re.compile(r'(.*^ +File "[^\n]*\n(?: [^\n]*\n)*[\w.]+): .*', re.MULTILINE | re.DOTALL)
+"""A traceback up to the class of its exception, and then the text of that."""
 _FAILURE = re.compile(r'\bends_with(?:=|": ")(\w+)(?:"})?$', re.MULTILINE)
 """Last field of the record that a failing member, replica, gateway or reader logs, in either format."""
 _TROUBLE_MAX: Final = 1500
@@ -215,7 +217,13 @@ def _killed(container: JsonObject) -> str:
 
 def _last_words(container: JsonObject) -> str:
     ends = ((container.get(state) or {}).get("terminated") or {} for state in ("state", "lastState"))
-    return next((one.get("message") or "" for one in ends if one), "").strip()
+    return _said(next((one for one in ends if one), {}))
+
+
+def _said(ended: JsonObject) -> str:
+    """Return the end of a container's log without the values of messages. It may begin within a quote."""
+    said: str = without_values(re.sub("^[^«]*»", "«…»", ended.get("message") or "")).strip()
+    return said if _FAILURE.search(said) else _CRASH.sub(r"\1: «…»", said)
 
 
 def _rejects_standby(container: JsonObject) -> bool:
@@ -242,9 +250,7 @@ def _trouble(
                 return f"{reason}: its process was ended by signal {signal}"
             # After a crash, the message of Kubernetes only tells when it restarts the container. The last message of
             # the process is more useful.
-            said = ended.get("message") or (
-                "" if reason == "CrashLoopBackOff" else waiting.get("message") or ""
-            )
+            said = _said(ended) or ("" if reason == "CrashLoopBackOff" else waiting.get("message") or "")
             # The advice of a member on an empty disk, `--init`, must not reach users of the operator.
             last = Wording.EMPTY_DISK_WITH_ADVICE.pattern.sub(NO_LOG, said).strip().splitlines()[-1:]
             return f"{reason}: {last[0]}"[:_TROUBLE_MAX] if last else reason

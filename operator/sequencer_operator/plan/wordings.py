@@ -8,7 +8,7 @@ Invariant: a row matches the wording of each release, because the images of all 
 
 import re
 from enum import Enum
-from typing import Final
+from typing import Any, Final
 
 NO_LOG: Final = "contains no log"
 _NO_SKIP: Final = "a skip does not help"
@@ -109,3 +109,16 @@ def code_of(said: str, code: str) -> str:
     if code in {"", "wrong_config"} and Wording.EXTRA_MISSING.is_in(said):
         return "package_missing"
     return code or next((known for wording, known in _CODES.items() if wording.is_in(said)), "")
+
+
+QUOTED: Final = re.compile("«(?:»»|[^»])*»?")
+"""A part of a program's sentence that may contain values of messages; as in `sequencer/_text/_quotes.py`."""
+
+
+def without_values(found: Any) -> Any:  # noqa: ANN401  # JSON
+    """Return a text or decoded JSON without those parts."""
+    if isinstance(found, dict):
+        return {name: without_values(one) for name, one in found.items()}
+    if isinstance(found, list):
+        return [without_values(one) for one in found]
+    return QUOTED.sub("«…»", found) if isinstance(found, str) else found

@@ -67,7 +67,7 @@ def guarded_node(directory: Path) -> Iterator[str]:
     path = directory / "node.toml"
     path.write_text(
         f'cluster = "{CLUSTER}"\nnode = 1\ndata = "{data}"\ndirectory = "data"\nlisten = "{listen}"\n'
-        f'admin = "{admin}"\n[[founders]]\nid = 1\ndata = "{data}"\n'
+        f'admin = "{admin}"\nadmin_token_file = "app"\n[[founders]]\nid = 1\ndata = "{data}"\n'
         '[[credentials]]\nname = "peer"\nsecret_file = "peer"\nrole = "peer"\n'
         '[[credentials]]\nname = "app"\nsecret_file = "app"\nrole = "client"\n'
         "[limits]\nreserve_bytes = 0\n",
@@ -80,7 +80,8 @@ def guarded_node(directory: Path) -> Iterator[str]:
             def look() -> bool | None:
                 assert process.poll() is None, (directory / "node.log").read_text(encoding="utf-8")
                 with contextlib.suppress(UnavailableError):
-                    return True if AdminClient(admin).status().role == "leader" else None
+                    status = AdminClient(admin, token=(directory / "app").read_text().strip()).status()
+                    return True if status.role == "leader" else None
                 return None
 
             wait_for(look, "a node that leads")

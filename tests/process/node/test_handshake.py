@@ -98,7 +98,13 @@ def with_credentials(directory: Path) -> Callable[[NodeConfig], NodeConfig]:
     timing = Timing(election_timeout_ms=1500)
 
     def change(config: NodeConfig) -> NodeConfig:
-        return msgspec.structs.replace(config, insecure=False, credentials=tuple(credentials), timing=timing)
+        return msgspec.structs.replace(
+            config,
+            insecure=False,
+            credentials=tuple(credentials),
+            timing=timing,
+            admin_token_file=credentials[0].secret_file,
+        )
 
     return change
 

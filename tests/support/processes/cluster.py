@@ -25,7 +25,7 @@ from sequencer.errors import CertificateRefusedError, CorruptionError, RefusedEr
 from sequencer.local.cluster import config_path, data_path, log_path
 from sequencer.local.setup import ClusterSettings, free_ports, plan
 from sequencer.node.config import MIB, Durability, Limits, NodeConfig, PeerAddress, Timing
-from sequencer.node.config_file import FIRST_VERSION_VARIABLE, config_to_toml, read_config
+from sequencer.node.config_file import FIRST_VERSION_VARIABLE, config_to_toml, read_admin_token, read_config
 from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, Role
 from sequencer.types import Position, Term
@@ -270,7 +270,7 @@ class Cluster:
 
     def admin(self, node: int) -> AdminClient:
         """Return a client for the admin endpoint of a node."""
-        return AdminClient(self.configs[node].admin)
+        return AdminClient(self.configs[node].admin, token=read_admin_token(self.configs[node]))
 
     def status(self, node: int) -> NodeStatus | None:
         """Return the status of a node; None if it does not answer."""

@@ -17,6 +17,7 @@ import msgspec
 
 from sequencer._native import decode_inputs
 from sequencer._system._migration_times import SlowMigration, noting_slow_migrations
+from sequencer._text._quotes import describe_exception
 from sequencer.canary._comparison import Comparison
 from sequencer.canary._expectations import Expectation
 from sequencer.canary._rehearsal import Rehearsed, TrialKernel
@@ -172,7 +173,7 @@ class RoundRunner(Comparison):
             else:
                 self._check_end(command.export)
         except Exception as error:  # noqa: BLE001  # the replica must go on, whatever the new code does
-            return Result(failure=f"{type(error).__name__}: {error}")
+            return Result(failure=describe_exception(error))
         if self._end is not None and self._matching.upto >= self._end:
             result.is_over, result.violations = True, self._at_end.violations
             if self._spoiled_at is None:
@@ -317,7 +318,7 @@ class RoundRunner(Comparison):
             epoch=self._export.epoch,
             k=0,
             input=None if item is None else read_input(item, self._decoding.read),
-            detail=str(error) if cause is None else f"{type(cause).__name__}: {cause}",
+            detail=str(error) if cause is None else describe_exception(cause),
         )
         self._stop = difference, item
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Protocol
 
+from sequencer._text._quotes import describe_exception
 from sequencer.canary._round import Command, Result, RoundRunner
 
 
@@ -32,7 +33,7 @@ class LocalWorker:
         try:
             self._runner = make(False)
         except Exception as error:  # noqa: BLE001  # the replica must go on, as after a failure in a process
-            self._results.append(Result(failure=f"{type(error).__name__}: {error}"))
+            self._results.append(Result(failure=describe_exception(error)))
 
     def send(self, command: Command) -> None:
         """Execute a command."""

@@ -9,6 +9,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer._records._bodies import NO_SERVICE
+from sequencer._text._quotes import describe_exception
 from sequencer.client import Batch
 from sequencer.client.messages import decode_message, encode_message
 from sequencer.errors import FailedError, RejectedError
@@ -139,7 +140,8 @@ class Decoder:
                     raise HaltError(found[AT], schema_id, why) from error
                 self._explain(struct, found, why)
             except Exception as error:
-                why = f"the @upcast of {struct.__qualname__} from version {found[SCHEMA_VERSION]} has raised {error!r}"
+                upcast = f"the @upcast of {struct.__qualname__} from version {found[SCHEMA_VERSION]}"
+                why = f"{upcast} has raised {describe_exception(error)}"
                 raise HaltError(found[AT], schema_id, why) from error
         return LogMessage(
             Position(found[AT]),

@@ -162,4 +162,6 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
         return msgspec.json.encode({**facts, "wait_reason": reason, "waits_for": text})
 
     pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads, host.save_failure)}
-    return serve_probes(registry, probes, address, pages, tls=host.settings.tls)
+    return serve_probes(
+        registry, probes, address, pages, tls=host.settings.tls, has_secret=bool(host.settings.secret)
+    )

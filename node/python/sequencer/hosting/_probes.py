@@ -1,6 +1,7 @@
 """Serves metrics and health probes in a separate thread, until the process ends.
 
-With TLS, only probes are answered without a certificate, unless SEQUENCER_PLAIN_METRICS is 1.
+With TLS, only probes are answered without a certificate, unless SEQUENCER_PLAIN_METRICS is 1. A process with
+credentials shows the values of messages only to the certificate of an administrator.
 """
 
 import contextlib
@@ -18,6 +19,7 @@ from prometheus_client import CollectorRegistry, make_wsgi_app
 from prometheus_client.exposition import ThreadingWSGIServer
 
 from sequencer._system._tls import HANDSHAKE, MEMBERS, RenewedTls, own_directory
+from sequencer._text._quotes import without_values
 from sequencer.errors import StartError
 from sequencer.node.config_check import split_address
 
@@ -111,6 +113,7 @@ def serve_probes(
     pages: Mapping[str, Callable[[str], bytes]] = MappingProxyType({}),
     *,
     tls: str | None = None,
+    has_secret: bool = False,
     is_placeholder: bool = False,
 ) -> WSGIServer:
     """Answer the paths in `probes` and `pages`, and return the metrics for any other path, at host:port.
@@ -118,6 +121,7 @@ def serve_probes(
     Args:
         pages: For each path the function that returns a JSON value, given the query string.
         tls: Directory with the certificates; empty for no TLS. None takes it from SEQUENCER_TLS_DIR.
+        has_secret: Whether the process has a secret for the log, so that not everybody may read that.
         is_placeholder: Whether this server ends at the next call for the same address.
 
     Raises:
@@ -145,6 +149,8 @@ def serve_probes(
                 body, status = page(environ.get("QUERY_STRING", "")), HTTPStatus.OK
             except ValueError as error:
                 body, status = msgspec.json.encode({"message": str(error)}), HTTPStatus.BAD_REQUEST
+            if (has_secret or renewed is not None) and identity not in _PAGE_READERS:
+                body = msgspec.json.encode(without_values(msgspec.json.decode(body)))
             start_response(f"{status.value} {status.phrase}", [("Content-Type", "application/json")])
             return [body]
         probe = probes.get(environ["PATH_INFO"])
@@ -153,7 +159,7 @@ def serve_probes(
         is_good, text = probe()
         status = HTTPStatus.OK if is_good else HTTPStatus.SERVICE_UNAVAILABLE
         start_response(f"{status.value} {status.phrase}", [("Content-Type", "text/plain; charset=utf-8")])
-        return [f"{text}\n".encode()]
+        return [f"{without_values(text)}\n".encode()]
 
     if (placeholder := _PLACEHOLDERS.pop(address, None)) is not None:
         placeholder.shutdown()

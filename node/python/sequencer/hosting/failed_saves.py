@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from sequencer._backoff import Backoff
 from sequencer._system._file_replacement import replace_file
+from sequencer._text._quotes import describe_exception
 from sequencer.environment import Clock
 from sequencer.errors import SequencerError, StorageError
 
@@ -93,4 +94,4 @@ class FailedSaves:
 
 def reason_of(error: Exception) -> str:
     """Return why a save has failed. An error of the application's own `snapshot` needs its class to be understood."""
-    return str(error) if isinstance(error, SequencerError) else f"{type(error).__name__}: {error}"
+    return str(error) if isinstance(error, SequencerError) else describe_exception(error)

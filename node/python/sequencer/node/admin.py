@@ -1,5 +1,6 @@
 """The admin endpoint as an ASGI application: decoding, authentication, and one format for all refusals."""
 
+import contextlib
 import hmac
 import logging
 from collections.abc import Awaitable, Callable, Mapping
@@ -15,6 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route as HttpRoute
 
 from sequencer._problems import problem_of
+from sequencer._text._quotes import without_values
 from sequencer.errors import UnavailableError
 from sequencer.node.access import Access, Permissions
 from sequencer.node.admin_bodies import Lease
@@ -51,8 +53,8 @@ def make_admin(
 
     Args:
         surface: Node and metrics that the handlers use.
-        token: Bearer token for all requests except the two probes; None if only this host can connect, or if the node
-            is configured `insecure`.
+        token: Bearer token for all requests except the two probes; None if the node is configured `insecure`, or has
+            only TLS.
         access: Rules for callers with and without certificates; None without TLS.
         run_handler: Calls a handler, which may block, with its arguments; by default in another thread.
     """
@@ -103,10 +105,24 @@ def _serve(
         answer = await run_handler(route.handler, surface, **arguments)
         if not isinstance(answer, Answer):
             answer = Answer(answer)
-        body = answer.body if isinstance(answer.body, bytes | str) else msgspec.json.encode(answer.body)
+        body = answer.body
+        if not isinstance(body, bytes | str):
+            may = None if access is None else access.rules.identities.get(identity)
+            sees_values = may is None or may.administer or may.read == "all"
+            body = msgspec.json.encode(body if sees_values else _without_values(body))
         return Response(body, status_code=answer.status, media_type=route.media_type)
 
     return serve
+
+
+def _without_values(body: object) -> object:
+    found = without_values(msgspec.to_builtins(body, builtin_types=(bytes,)))
+    for report in found.get("reports") or ():
+        # A replica may send anything.
+        data, report["data"] = report["data"], None
+        with contextlib.suppress(ValueError, RecursionError):
+            report["data"] = msgspec.json.encode(without_values(msgspec.json.decode(data or b"")))
+    return found
 
 
 async def _identify(

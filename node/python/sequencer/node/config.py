@@ -275,8 +275,8 @@ class NodeConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     admin_token_file: Annotated[
         str,
         Meta(
-            description="File with the bearer token for admin requests, at least 32 bytes. Required unless `admin` is "
-            "a loopback address or `insecure` is true. `/healthz` and `/readyz` need no token."
+            description="File with the bearer token for admin requests, at least 32 bytes. Required without TLS, "
+            "unless `insecure` is true. `/healthz` and `/readyz` need no token."
         ),
     ] = ""
     tls_directory: Annotated[

@@ -7,7 +7,6 @@ import ipaddress
 from collections.abc import Hashable, Iterable, Iterator
 from typing import NamedTuple, TypeVar
 
-from sequencer._system._addresses import is_loopback
 from sequencer.errors import ConfigError
 from sequencer.node.config import (
     ADDRESS_BYTES_MAX,
@@ -137,15 +136,13 @@ def _credentials(config: NodeConfig) -> Iterator[Break]:
 
 
 def _admin(config: NodeConfig) -> Iterator[Break]:
-    address = split_address(config.admin) if config.admin else None
-    if address is None or config.admin_token_file or config.insecure or config.tls_directory:
+    if not config.admin or config.admin_token_file or config.insecure or config.tls_directory:
         return
-    if not is_loopback(address[0]):
-        yield Break(
-            "admin_token_file",
-            f"Other hosts can reach the admin endpoint at {config.admin!r}, so it needs a token. Name a file with at "
-            "least 32 random bytes, or let `admin` listen on 127.0.0.1.",
-        )
+    yield Break(
+        "admin_token_file",
+        f"Whoever reaches the admin endpoint at {config.admin!r} could change the cluster, also other users of this "
+        "host. Name a file with a token of at least 32 random bytes, and give it to commands with --token-file.",
+    )
 
 
 def _timing(config: NodeConfig) -> Iterator[Break]:

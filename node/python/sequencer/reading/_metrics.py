@@ -90,4 +90,11 @@ def serve_metrics(host: ReaderHost, address: str) -> None:
         "/startedz": started,
         "/readyz": started,
     }
-    serve_probes(registry, probes, address, {"/role": role}, tls=host.settings.tls)
+    serve_probes(
+        registry,
+        probes,
+        address,
+        {"/role": role},
+        tls=host.settings.tls,
+        has_secret=bool(host.settings.secret),
+    )

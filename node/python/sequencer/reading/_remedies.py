@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from sequencer._problems import Problem, Step, class_code, problem_of
 from sequencer._records._reader_problems import decode_problem
+from sequencer._text._quotes import quoted
 from sequencer._text._units import span_text
 from sequencer.client.refusals import PartialLogError
 from sequencer.errors import NotAuthorizedError, SequencerError, UndecodableError
@@ -55,7 +56,9 @@ def asked_wait_s(error: BaseException) -> float:
 
 def describe(error: BaseException) -> str:
     """Describe an error for the log, which cannot forget: a foreign text may hold a secret or personal data."""
-    if isinstance(error, (Retry, StopReading, EffectRefused, CheckpointMoved, PartialLogError)):
+    if isinstance(error, (Retry, StopReading, EffectRefused)) and own_problem(error) is None:
+        return quoted(str(error)[:690].rstrip(". ")) or type(error).__name__
+    if isinstance(error, (Retry, StopReading, CheckpointMoved, PartialLogError)):
         return str(error) or type(error).__name__
     if isinstance(error, TimeoutError):
         return "no answer within the timeout"

@@ -7,6 +7,7 @@ whole frames and returns encoded outputs, so that no message becomes a Python ob
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeGuard, TypeVar
 
+from sequencer._text._quotes import quoted
 from sequencer._wordings import Wording
 from sequencer.errors import ConfigError, RejectedError
 from sequencer.service._saving._native_snapshot import check_reproduced
@@ -178,7 +179,8 @@ class NativeKernel(EngineView):
         self._look()
         if stop is not None:
             position, schema_id, schema_version, step, text = stop
-            text = Wording.SKIP_ADVICE.cut(text)
+            own, failed, why = Wording.SKIP_ADVICE.cut(text).partition(" failed: ")
+            text = f"{own}{failed}{quoted(why)}"
             if step == "promote":
                 self.stopped = HandoverError(text, position=Position(position))
                 raise self.stopped

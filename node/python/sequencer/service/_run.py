@@ -6,6 +6,7 @@ from types import MappingProxyType
 
 from sequencer._problems import Problem
 from sequencer._records._anchors import OTHER_HISTORY
+from sequencer._text._quotes import quoted
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError, StorageError, SubscriptionEndedError
@@ -124,7 +125,7 @@ def open_replica(
             if isinstance(error, DivergenceError) and isinstance(host.kernel, Kernel) and not host.is_standby:
                 save_diverged_state(settings.state, host.kernel, is_of_check=snapshots.code.is_new)
                 if outputs := host.kernel.describe_divergence():
-                    error.args = (f"{error} It computed {outputs}.",)
+                    error.args = (f"{error} It computed {quoted(outputs)}.",)
             error.args = (with_service_name(str(error), settings.service, settings.name),)
             # Save the applied state, so that the next start is faster.
             if not (isinstance(error, SubscriptionEndedError) and error.reason == OTHER_HISTORY):

@@ -236,6 +236,8 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
         "/schemas": schemas,
         "/uploads": lambda _: uploads_page(host.snapshots.uploads, host.snapshots.failures.why),
     }
-    server = serve_probes(registry, probes, address, pages, tls=host.settings.tls)
+    server = serve_probes(
+        registry, probes, address, pages, tls=host.settings.tls, has_secret=bool(host.settings.secret)
+    )
     host.metrics_port = server.server_port
     return server

@@ -20,6 +20,7 @@ from sequencer import _native
 from sequencer._decimals import limited_decimals
 from sequencer._records._rules import Rules
 from sequencer._system._interruptions import is_interruption
+from sequencer._text._quotes import describe_exception
 from sequencer.state_machine import _guard
 from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._context import Reject
@@ -313,7 +314,7 @@ class Applying(EngineView):
                 position=at,
             ) from error
         except (Exception, _guard.LeakError) as error:
-            raise HandoverError(f"{what}: {type(error).__name__}: {error}", position=at) from error
+            raise HandoverError(f"{what}: {describe_exception(error)}", position=at) from error
         finally:
             _guard.unwatch()
 
@@ -380,7 +381,7 @@ class Applying(EngineView):
             hint = "; an int in a message is limited to 64 bits, so declare a larger number as Decimal or str"
         self.stopped = PoisonError(
             f"service {self.name} has stopped at position {at} ({what}): "
-            f"{failure}{type(error).__name__}: {error}{line}{hint}",
+            f"{failure}{describe_exception(error)}{line}{hint}",
             position=position,
             service=self.service,
             schema_id=schema_id,

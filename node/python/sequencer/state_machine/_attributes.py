@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, TypeAlias, cast
 
 import msgspec
 
+from sequencer._text._quotes import quoted
 from sequencer.state_machine._codec._containers import restored
 from sequencer.state_machine._codec._exact_form import ExactForm
 from sequencer.state_machine._codec._kept import Kept, is_empty
@@ -219,7 +220,7 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         try:
             return Decoded(table_from(twin, own), lost)
         except NoFormError as error:
-            raise _misfit_error(str(error), codec.path(name)) from error
+            raise _misfit_error(quoted(error), codec.path(name)) from error
     facts = foreign_facts(attribute, codec) if own is None or table is None or not own.reads(table) else None
     if own is not None and table is not None and facts is None:
         return Decoded(own.make(table.rows), [])

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from sequencer._native import Rows
+from sequencer._text._quotes import quoted
 from sequencer.state_machine._assignments import noting
 from sequencer.state_machine._attributes import (
     Attribute,
@@ -197,7 +198,9 @@ def _omission(old: Rows, new: Rows) -> str:
     if _type_of(next(old.scan())[0]) != _type_of(next(new.scan())[0]):
         return ""
     # Both are sorted, so each search goes on where the last one has ended.
-    return next((f"wrote no row for the key {key!r}" for key in old_keys if key not in new_keys), "")
+    return next(
+        (f"wrote no row for the key {quoted(repr(key))}" for key in old_keys if key not in new_keys), ""
+    )
 
 
 def _type_of(key: object) -> object:

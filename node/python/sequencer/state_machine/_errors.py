@@ -3,8 +3,14 @@
 from typing import Self
 
 from sequencer._problems import Problem
+from sequencer._text._quotes import quoted
 from sequencer.errors import ConfigError, CorruptionError, SequencerError
 from sequencer.types import Position
+
+
+def _shown(path: str) -> str:
+    name, bracket, keys = path.partition("[")
+    return name + quoted(bracket + keys)
 
 
 class MisuseError(ConfigError):
@@ -15,12 +21,12 @@ class MisuseError(ConfigError):
     """
 
     def __init__(self, message: str, *, path: str) -> None:
-        super().__init__(f"{path}: {message}", path=path)
+        super().__init__(f"{_shown(path)}: {message}", path=path)
 
     @property
     def _why(self) -> str:
         """The message without the path."""
-        return str(self).removeprefix(f"{self.path}: ")
+        return str(self).removeprefix(f"{_shown(self.path)}: ")
 
 
 class UnkeptStateError(MisuseError):

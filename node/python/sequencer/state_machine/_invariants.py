@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from typing import Any, TypeVar
 
 from sequencer._native import forbid_writes
+from sequencer._text._quotes import describe_exception
 from sequencer.state_machine import _guard
 from sequencer.state_machine._attributes import live_attributes
 from sequencer.state_machine._draft import Draft
@@ -75,7 +76,7 @@ def find_violations(
                 except MemoryError:
                     raise
                 except Exception as error:  # noqa: BLE001  # whatever it was, the rule was not shown to hold
-                    why = f"it raised {type(error).__name__}{f': {error}' if str(error) else ''}"
+                    why = f"it raised {describe_exception(error).removesuffix(': ')}"
                 finally:
                     _guard.unwatch()
                 found.extend([f"{cls._spec.name}.{name}: {why}"] if why else [])

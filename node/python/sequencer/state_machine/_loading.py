@@ -13,6 +13,7 @@ from itertools import chain
 import msgspec
 
 from sequencer._problems import Problem, Step
+from sequencer._text._quotes import describe_exception
 from sequencer.state_machine._attribute_names import is_own_attribute
 from sequencer.state_machine._changes import Change, CheckingForm, Kind, find_changes
 from sequencer.state_machine._codec._kept import Kept, KeptAttributes, is_same, split_attributes
@@ -105,7 +106,7 @@ def _decode(codec: StateCodec, saved: KeptAttributes) -> StateMachine:
     except (MisuseError, MemoryError):
         raise
     except Exception as error:  # constructors of fields and enums, or the class's own `restore`
-        why = f"its saved state cannot be restored ({type(error).__name__}: {error})"
+        why = f"its saved state cannot be restored ({describe_exception(error)})"
         raise MisuseError(why, path=codec.cls.__qualname__) from error
 
 

@@ -16,6 +16,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from sequencer._annotations import signature_of
+from sequencer._text._quotes import quoted
 from sequencer.state_machine._attributes import (
     Attribute,
     LiveAttribute,
@@ -94,7 +95,7 @@ def describe_losses(lowered: Lowered) -> list[str]:
     """Describe each table whose rows do not all come back. The name of a loss has no key, so that consent lasts."""
     return [
         f"{down.source.path} has {len(lossy):,} of {len(table.rows):,} rows that would not come back equal from a "
-        f"rollback; the first has the key {next(lossy.scan())[0]!r}"
+        f"rollback; the first has the key {quoted(repr(next(lossy.scan())[0]))}"
         for down, table in lowered.items()
         if table.reading is not None and (lossy := table.reading.lossy)
     ]

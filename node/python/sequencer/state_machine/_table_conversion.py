@@ -15,6 +15,7 @@ from msgspec import Raw
 from msgspec.msgpack import encode
 
 from sequencer._native import Rows
+from sequencer._text._quotes import describe_exception, quoted
 from sequencer.state_machine._changes import Change, Kind, find_changes
 from sequencer.state_machine._codec._outline import Place, outline
 from sequencer.state_machine._codec._round_trip import Dict, Fields, Shape, shape_of
@@ -131,7 +132,7 @@ def _migrated(kept: KeptTable, via: RowFunction, lost: list[str]) -> KeptTable:
             try:
                 found = via.function(key, value)
             except Exception as error:
-                text = f"it has failed for the key {key!r} with {type(error).__name__}: {error}"
+                text = f"it has failed for the key {quoted(repr(key))} with {describe_exception(error)}"
                 raise MisuseError(text, path=via.function.__qualname__) from error
             yield key, found, end_ns
 

@@ -17,6 +17,7 @@ from typing import NamedTuple, TypeVar
 import msgspec
 
 from sequencer._decimals import limited_decimals
+from sequencer._text._quotes import describe_exception
 from sequencer.state_machine import _guard
 from sequencer.state_machine._attributes import (
     LiveAttribute,
@@ -290,7 +291,7 @@ def converting(old: int, new: int, position: Position, *, has_guard: bool, is_ex
             f"{what}: the conversion used {error.name}, which differs between replicas", position=position
         ) from None
     except Exception as error:
-        raise HandoverError(f"{what}: {type(error).__name__}: {error}", position=position) from error
+        raise HandoverError(f"{what}: {describe_exception(error)}", position=position) from error
 
 
 def _match(state: ServiceState, classes: Sequence[type[StateMachine]]) -> list[MachineState | None]:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
 
 from sequencer._decimals import describe_long_decimal
 from sequencer._native import TableCore, TableMapping
+from sequencer._text._quotes import quoted
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine.expiring import END_MAX_NS, Timed, end_after, end_at
 from sequencer.state_machine.instances import field_names
@@ -101,12 +102,12 @@ class BaseTable(TableCore):
 
     def _key_error(self, key: object) -> MisuseError:
         limits = "; an int has at most 128 bits, and text no surrogates" * isinstance(key, int | str | tuple)
-        text = f"{reprlib.repr(key)} is no key of its type {self._declared.key_description}{limits}"
+        text = f"{quoted(reprlib.repr(key))} is no key of its type {self._declared.key_description}{limits}"
         return MisuseError(text, path=self._declared.path)
 
     def _value_error(self, key: object, value: object, again: object) -> MisuseError:
-        why = f"({again})" if isinstance(again, Exception) else f"(it would be read as {reprlib.repr(again)})"
-        text = f"the value {reprlib.repr(value)} does not fit the declared type of its rows {why}"
+        why = again if isinstance(again, Exception) else f"it would be read as {reprlib.repr(again)}"
+        text = f"the value {quoted(reprlib.repr(value))} does not fit the declared type of its rows ({quoted(why)})"
         return MisuseError(text, path=f"{self._declared.path}[{reprlib.repr(key)}]")
 
     def _check_decimals(self, value: object) -> None:

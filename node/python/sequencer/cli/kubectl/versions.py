@@ -160,7 +160,10 @@ def _show(kubectl: Kubectl, service: Service) -> None:
     print_table(make_table(columns, [row], right=columns[2:5]))
     _show_unmet(service)
     if trial.difference:
-        print_text(f"First difference: {trial.difference}")
+        step = kubectl_step(
+            kubectl, "{command} shows the values.", f"kubectl sequencer service canary diff {service.name}"
+        )
+        print_text(f"First difference: {trial.difference} {as_advice(step)}")
     if trial.image_digest:
         print_text(f"Image: {service.spec.image} ({trial.image_digest})")
     if trial.warning:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from sequencer._records._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPlace
 from sequencer._system._background import give_way, in_background
+from sequencer._text._quotes import describe_exception
 from sequencer.backup import hash_of
 from sequencer.environment import Clock
 from sequencer.errors import FailedError, SequencerError
@@ -66,7 +67,7 @@ def checked(data: bytes, restore: Callable[[memoryview], Kernel | NativeKernel])
 
 def reason_of(error: Exception) -> str:
     """Return an error as the problem of an export."""
-    return str(error) if isinstance(error, SequencerError) else f"{type(error).__name__}: {error}"
+    return str(error) if isinstance(error, SequencerError) else describe_exception(error)
 
 
 class _Paced:

@@ -1,0 +1,34 @@
+"""Marks the parts of a sentence that may contain values of messages, and leaves them out.
+
+Invariant: values reach only who may read the log. So a sentence for a status has them between « and », also the text of
+an exception from the user's code. Whatever answers anybody else passes `without_values`. The operator has the same
+pattern in `plan/wordings.py`.
+"""
+
+import re
+from typing import Any, Final
+
+QUOTED: Final = re.compile("«(?:»»|[^»])*»?")
+"""A sentence may be cut within a quote."""
+_RAW: Final = {"fields": None, "payload": ""}
+"""The parts of a decoded message in a report."""
+
+
+def quoted(text: object) -> str:
+    """Mark a text that may contain values."""
+    return f"«{str(text).replace('»', '»»')}»" if str(text) else ""
+
+
+def describe_exception(error: BaseException) -> str:
+    """Return the class of an exception and its marked text."""
+    return f"{type(error).__name__}: {quoted(error)}"
+
+
+def without_values(found: Any) -> Any:  # noqa: ANN401  # JSON
+    """Return a text or decoded JSON without the marked parts, and without the fields of messages."""
+    if isinstance(found, dict):
+        raw = _RAW if found.keys() >= _RAW.keys() else {}
+        return {name: without_values(one) for name, one in found.items()} | raw
+    if isinstance(found, list | tuple):
+        return [without_values(one) for one in found]
+    return QUOTED.sub("«…»", found) if isinstance(found, str) else found
