@@ -26,11 +26,11 @@ GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "gateways.md"
 FILE = re.compile(r"^```python\n# (\w+\.py)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-def say(port: int, line: str) -> str:
+def say(port: int, line: str, login: str = "ann secret") -> str:
     """Send a line, and return the first reply; empty if the port is closed or the connection ends."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=WAIT_S) as connection:
-            connection.sendall(line.encode() + b"\n")
+            connection.sendall(f"{login}\n{line}\n".encode())
             return connection.makefile().readline().strip()
     except OSError:
         return ""
@@ -52,13 +52,16 @@ def test_its_gateway_takes_lines_and_goes_on_after_a_hand_over_and_a_crash(
         options = []
         for port in ports:
             config = tmp_path / f"{port}.toml"
-            config.write_text(f"port = {port}\n", encoding="utf-8")
+            config.write_text(
+                f'port = {port}\npasswords = {{ann = "secret", bob = "other"}}\n', encoding="utf-8"
+            )
             options.append(("--config", str(config), "--public", f"127.0.0.1:{port}"))
         with GatewayProcess(cluster, "lines:Lines", "lines", "east", *options[0]) as east:
             east.wait_for_state("active")
             with GatewayProcess(cluster, "lines:Lines", "lines", "west", *options[1]) as west:
                 west.wait_until_in_line()
                 assert say(ports[0], "1 hello") == "1 1 hello"
+                assert say(ports[0], "9 forged", "ann other") == say(ports[0], "9 forged", "eve ") == ""
                 assert say(ports[1], "2 hello") == f"standby 127.0.0.1:{ports[0]}"
                 assert say(ports[0], "x y").startswith("not taken: ")
                 east.hand_over()
@@ -82,6 +85,7 @@ def check_changes_of_the_leader(cluster: Cluster, port: int) -> None:
         ThreadPoolExecutor() as pool,
     ):
         answers, keys = connection.makefile(), itertools.count(4)
+        connection.sendall(b"ann secret\n")
         for _ in range(3):
             transfer = pool.submit(cluster.hand_over, cluster.leader() % 3 + 1)
             is_over = False
@@ -90,6 +94,9 @@ def check_changes_of_the_leader(cluster: Cluster, port: int) -> None:
                 connection.sendall(f"{key} on\n".encode())
                 assert answers.readline() == f"{key} {key} on\n"
             transfer.result()
+        assert say(port, "1 private", "bob other") == "1 1 private"
+        connection.sendall(f"{(key := next(keys))} last\n".encode())
+        assert answers.readline() == f"{key} {key} last\n"
 
 
 def test_a_gateway_that_hands_over_releases_its_clients_without_a_tick() -> None:
@@ -101,10 +108,10 @@ def test_a_gateway_that_hands_over_releases_its_clients_without_a_tick() -> None
         log.start(lines["Room"])
         async with (
             asyncio.timeout(WAIT_S),
-            MemoryGateways(log, lambda: lines["Lines"](lines["Config"](0))) as gateways,
+            MemoryGateways(log, lambda: lines["Lines"](lines["Config"](0, {"ann": "secret"}))) as gateways,
         ):
             reader, writer = await gateways.connect()
-            writer.write(b"1 hello\n")
+            writer.write(b"ann secret\n1 hello\n")
             await reader.readline()
             gateways.hand_over()
             assert (await reader.read()).startswith(b"standby")
