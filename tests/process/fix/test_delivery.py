@@ -17,7 +17,7 @@ from support.processes.dev_cluster import WAIT_S
 def venue(tmp_path_factory):
     parties = counterparties(
         *map(Terms, ("DEAD", "DEAF", "GONE", "STAYS", "AWAY", "LATER", "ASKS", "CUT", "TAKER")),
-        *map(Terms, ("OLDEST", "NEWEST")),
+        *map(Terms, ("OLDEST", "NEWEST", "MUTE")),
         confirm_every_s=1,
     )
     with run_venue(
@@ -107,6 +107,19 @@ def test_a_resend_of_some_reports_confirms_none_of_the_others(venue, name, asked
         receive(peer, "0")
     assert wait_for_session(venue, name, lambda one: not one.address, "has left").undelivered == 2
     assert repeated(venue, name) == ["first", "second"]
+
+
+def test_a_gateway_that_stops_notes_the_end_of_a_session_that_does_not_answer(venue):
+    gateway = venue.active()
+    with log_on(venue, "mute") as peer:
+        trade(peer, "unconfirmed")
+        gateway.process.terminate()
+        assert gateway.process.wait(WAIT_S) == 0
+        last = receive(peer, "5").number
+    venue.restart(gateway)
+    venue.active()
+    # A gateway that finds the session logged on would number a Heartbeat.
+    assert wait_for_session(venue, "mute", lambda one: not one.is_logged_on, "has left").next_out == last + 1
 
 
 def test_a_report_that_a_killed_gateway_may_not_have_written_needs_a_resend(venue):

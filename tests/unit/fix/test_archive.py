@@ -70,6 +70,7 @@ def test_gateways_that_take_turns_store_each_message_once(tmp_path, monkeypatch,
         times += [position] * count
         if dice.random() < 0.3:
             dice.choice(gateways).copy()
+            assert gaps_in(gateways[0].archive.store) == []
 
     # One has lost the end of a file, perhaps within a frame, and another one a whole file.
     for one, is_torn in zip(gateways, (True, False), strict=False):
@@ -83,6 +84,7 @@ def test_gateways_that_take_turns_store_each_message_once(tmp_path, monkeypatch,
     gateways[2].copy()
 
     assert stored(url, since_ns=0) == times
+    assert gaps_in(gateways[0].archive.store) == []
     since, until = sorted(dice.choices(times, k=2))
     found = stored(url, since_ns=since, until_ns=until)
     assert [one for one in found if one] == [one for one in times if since <= one < until]
@@ -136,7 +138,7 @@ def test_a_verification_finds_each_damaged_object_and_each_gap(tmp_path):
         gateway.copy()
 
     def faults():
-        return [one.gap for one in verify_fix_messages(gateway.archive.store, "c")]
+        return [one.rpartition("/")[0] for one in gaps_in(gateway.archive.store)]
 
     assert faults() == []
     *earlier, last = sorted((tmp_path / "store").glob("clusters/c/fix/*/acme/5/0*"))
@@ -165,13 +167,13 @@ def test_a_verification_finds_the_missing_end_of_a_day_and_a_missing_day_but_no_
     store, (session,) = gateway.archive.store, (tmp_path / "store").glob("clusters/c/fix/*/acme")
     assert gaps_in(store) == []
     max(session.glob("20/0*")).unlink()
-    assert gaps_in(store) == ["acme/20"]
+    assert gaps_in(store) == ["acme/20/21-30"]
     shutil.rmtree(session / "20")
-    assert gaps_in(store) == ["acme/20"]
+    assert gaps_in(store) == ["acme/20/12-30"]
 
     archive = LogArchive(store, cluster="c")
-    assert "--accept acme/20" in verify_log(archive, ["acme/10"], no_progress).error
-    accepted = verify_log(archive, ["acme/20"], no_progress)
+    assert "--accept acme/20/12-30" in verify_log(archive, ["acme/20/21-30"], no_progress).error
+    accepted = verify_log(archive, ["acme/20/12-30"], no_progress)
     assert "acme/20" in accepted.warning and "acme/20" not in (accepted.error or "")
 
     shutil.rmtree(session / "10")
@@ -188,6 +190,6 @@ def test_a_restored_cluster_continues_the_day_of_its_ancestor(tmp_path, monkeypa
     new = tmp_path / "store/clusters/d" / old.relative_to(tmp_path / "store/clusters/c")
     new.parent.mkdir(parents=True)
     old.rename(new)
-    assert gaps_in(store, "d") == ["acme/5"]
+    assert gaps_in(store, "d") == ["acme/5/5-20"]
     monkeypatch.setattr(_fix_messages, "line_of", lambda *_: [("d", None), ("c", 15)])
     assert gaps_in(store, "d") == []

@@ -19,7 +19,7 @@ class FixFault(NamedTuple):
     """A damaged object, or a gap. A gap may stay for good, because all gateways have lost their disks.
 
     Attributes:
-        gap: The day that lacks messages, as `SESSION/DAY`; empty for a damaged object.
+        gap: Names a gap as `SESSION/DAY/FROM-TO`, so that a wider one has another name; empty for a damaged object.
     """
 
     text: str
@@ -31,7 +31,8 @@ class _Loose(NamedTuple):
 
     day: int
     digest: int
-    place: str
+    begin: int
+    end: int
 
 
 def verify_fix_messages(store: ObjectStore, cluster: str) -> Iterator[FixFault]:
@@ -42,8 +43,9 @@ def verify_fix_messages(store: ObjectStore, cluster: str) -> Iterator[FixFault]:
                 if isinstance(found, FixFault):
                     yield found
                 elif not _is_inherited(store, cluster, f"fix/{group}/{session}/{found.day}", found.digest):
-                    gap = f"{session}/{found.day}"
-                    yield FixFault(f"The FIX messages of {gap} in front of {found.place} are missing.", gap)
+                    day, span = f"{session}/{found.day}", f"{found.begin}-{found.end}"
+                    text = f"clusters/{cluster}/fix/{group}/{day} lacks FIX messages of the positions {span}."
+                    yield FixFault(text, f"{day}/{span}")
 
 
 def _verify_session(store: ObjectStore, folder: str) -> Iterator[FixFault | _Loose]:
@@ -53,12 +55,19 @@ def _verify_session(store: ObjectStore, folder: str) -> Iterator[FixFault | _Loo
     def lacks(day: int, digest: int) -> bool:
         return bool(digest) and all(digests and digest not in digests for _, digests in reached.get(day, ()))
 
+    def loose(day: int, digest: int, end: int) -> _Loose:
+        # A day has the position of its start as its number.
+        begin = max(
+            (one for found in reached.values() for one, _ in found if one <= end), default=min(day, end)
+        )
+        return _Loose(day, digest, begin, end)
+
     for day in sorted(int(one) for one in store.folders(folder) if one.isdecimal()):
         names = sorted(one.name for one in store.scan(f"{folder}/{day}"))
         links = [link for link in map(LINK_NAME.fullmatch, names) if link and int(link[3])]
         # The days in front of the oldest one may have expired.
         if reached and links and all(lacks(int(link[2]), int(link[4])) for link in links):
-            yield _Loose(int(links[0][2]), int(links[0][4]), links[0][0])
+            yield loose(int(links[0][2]), int(links[0][4]), day)
         reached = {day: []} if names else reached
         for name in filter(None, map(OBJECT_NAME.fullmatch, names)):
             if (entries := _read_digests(store, name)) is None:
@@ -68,8 +77,8 @@ def _verify_session(store: ObjectStore, folder: str) -> Iterator[FixFault | _Loo
             if not entries:
                 yield FixFault(f"{name[0]} is damaged. Copy it from another store if one has it.")
             elif lacks(day, entries[0][0]):
-                yield _Loose(day, entries[0][0], name[0])
-            reached[day].append((int(name[2]), {digest for _, digest in entries}))
+                yield loose(day, entries[0][0], int(name[1]))
+            reached[day].append((int(name[2]), {digest for pair in entries for digest in pair}))
 
 
 def _read_digests(store: ObjectStore, name: re.Match[str]) -> list[tuple[int, int]] | None:

@@ -164,8 +164,8 @@ class BackupStores:
 
         Args:
             service: Read only the snapshots of this service, and neither log nor keys.
-            ignored: Services and gateway groups that need not be restorable, and days of FIX sessions that may lack
-                messages, as `SESSION/DAY`.
+            ignored: Services and gateway groups that need not be restorable, and accepted gaps in FIX
+                messages, as an error has named them.
             on_snapshots: Called with the bytes of snapshots that were read, and with all their bytes.
             on_log: The same for each log.
             on_keys: The same for the search for the keys of each store.

@@ -31,7 +31,10 @@ from sequencer.types import Position
 
 _SHOWN_MAX: Final = 10
 """Errors that are reported for one log. A missing key makes every part fail."""
-_FIX_GAP_ADVICE: Final = " Copy that day's objects from another store. If none has them, pass --accept {}."
+_FIX_GAP_ADVICE: Final = (
+    " If a gateway still has that day, delete the files `stored-*` in its folder of the day, and restart it. Or "
+    "copy the day from another store. If the messages are lost for good, pass --accept {}."
+)
 
 
 class SnapshotCopy(msgspec.Struct, frozen=True, kw_only=True):

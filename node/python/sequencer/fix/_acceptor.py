@@ -215,6 +215,10 @@ class Acceptor:
                 async with asyncio.timeout(_LEAVE_WITHIN_S):
                     while self.link.may_speak and (self.connections or not self.publisher.is_idle("")):  # noqa: ASYNC110  # it is rare
                         await asyncio.sleep(_LEAVE_LOOK_S)
+            # The log must show who has left, so that the next gateway knows later reports to be unwritten.
+            self.close_all("The gateway hands over.")
+            if self.link.may_speak:
+                self.duties.run()
             self.duties.check()
         finally:
             self.is_leaving = False

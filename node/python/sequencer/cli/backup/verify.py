@@ -128,8 +128,8 @@ def verify(
         list[str] | None,
         typer.Option(
             "--accept",
-            metavar="SESSION/DAY",
-            help="Day of a FIX session whose missing messages are lost for good; may be repeated.",
+            metavar="GAP",
+            help="FIX messages that are lost for good, as the error names them; may be repeated.",
         ),
     ] = None,
     output: ItemsOption = Output.TEXT,
