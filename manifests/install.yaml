@@ -625,12 +625,13 @@ spec:
                     description: Time back to which every moment can be restored, in hours or days, such as `30d`. The archiver
                       deletes the log and the snapshots that this does not need. Without this field, the log is never deleted.
                   verifySchedule:
+                    default: 0 3 * * *
+                    description: Time of regular drills, as in a CronJob, or `Never`. A drill replays the stored log of each
+                      service through its image, and compares all outputs and states. Condition `BackupVerified` of the service
+                      has the result.
                     maxLength: 100
                     minLength: 1
                     type: string
-                    description: Time of regular drills, as in a CronJob, such as `0 3 * * *`. A drill replays the stored
-                      log of each service through its image, and compares all outputs and states. Condition `BackupVerified`
-                      of the service has the result.
                 required:
                 - stores
                 type: object
@@ -2985,6 +2986,18 @@ spec:
             app.kubernetes.io/instance: sequencer
         matchLabelKeys:
         - pod-template-hash
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 100
+            podAffinityTerm:
+              topologyKey: topology.kubernetes.io/zone
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: sequencer-operator
+                  app.kubernetes.io/instance: sequencer
+              matchLabelKeys:
+              - pod-template-hash
       containers:
       - name: operator
         image: localhost/sequencer-operator:dev

@@ -34,5 +34,4 @@ spec:
     # The archiver deletes whatever no restore to a moment of this period needs.
     recoveryWindow: 30d
     # Each night, a drill replays the stored log of each service.
-    verifySchedule: "0 3 * * *"
   deletionPolicy: Retain

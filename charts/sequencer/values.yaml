@@ -11,6 +11,9 @@ nodeImage: localhost/sequencer-node:dev
 # One operator is active. The others stand by on other Kubernetes nodes, for the loss of its node.
 replicas: 2
 
+# The only namespaces with clusters; they must exist. Empty for all.
+namespaces: []
+
 leaseSeconds: 15
 logLevel: info
 
@@ -33,15 +36,13 @@ userId: 10001
 cleanup:
   enabled: true
 
-# docs/guides/alerts.md
+# docs/guides/alerts.md. Without `enabled`, podMonitor and rules are on where the Prometheus operator is installed.
 monitoring:
   labels: {}
   podMonitor:
-    enabled: false
     interval: 30s
     clusters: []
   rules:
-    enabled: false
     runbookUrl: docs/guides/alerts.md
   dashboards:
     enabled: false

@@ -26,6 +26,16 @@ NamespaceOption = Annotated[
     str, typer.Option("--namespace", help="Namespace of the operator's Lease.", envvar="POD_NAMESPACE")
 ]
 
+WatchOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--watch",
+        metavar="NAMESPACE",
+        help="Only namespace with resources; may be repeated.",
+        show_default="all",
+    ),
+]
+
 
 class LogLevel(StrEnum):
     """Lowest level that is logged."""
@@ -54,6 +64,7 @@ class _JsonLines(logging.Formatter):
 @app.command()
 def run(
     namespace: NamespaceOption = "sequencer-system",
+    watched: WatchOption = None,
     listen: Annotated[
         str,
         typer.Option(
@@ -97,7 +108,11 @@ def run(
 
     try:
         asyncio.run(
-            run_operator(Settings(namespace, (host.strip("[]"), int(port)), lease_seconds, node_image))
+            run_operator(
+                Settings(
+                    namespace, (host.strip("[]"), int(port)), lease_seconds, node_image, tuple(watched or ())
+                )
+            )
         )
     except ConfigException as error:
         sys.stderr.write(
@@ -124,6 +139,7 @@ def crds() -> None:
 @app.command()
 def release(
     namespace: NamespaceOption = "sequencer-system",
+    watched: WatchOption = None,
     wait_seconds: Annotated[
         float, typer.Option("--wait-seconds", help="Timeout, in seconds.", min=1.0)
     ] = 60.0,
@@ -135,7 +151,7 @@ def release(
     from sequencer_operator.release import release_all
 
     _start_logging(LogLevel.INFO)
-    count = asyncio.run(release_all(wait_seconds, namespace=namespace))
+    count = asyncio.run(release_all(wait_seconds, namespace=namespace, watched=tuple(watched or ())))
     typer.echo(f"Removed finalizers: {count}.")
 
 

@@ -54,12 +54,14 @@ class Settings:
         listen: Address of metrics and probes, as host and port; all addresses if the host is empty.
         lease_s: Time after which a Lease that is not renewed expires, in seconds.
         node_image: Image for new clusters without `spec.image`; empty for none.
+        watched: The only namespaces with resources; empty for all.
     """
 
     namespace: str
     listen: tuple[str, int]
     lease_s: float
     node_image: str
+    watched: tuple[str, ...] = ()
 
 
 async def run_operator(settings: Settings) -> None:
@@ -73,7 +75,7 @@ async def run_operator(settings: Settings) -> None:
     configuration = await load_config()
     identity = f"{os.environ.get('POD_NAME') or socket.gethostname()}-{secrets.token_hex(4)}"
     async with ApiClient(configuration) as client, aiohttp.ClientSession(trust_env=False) as session:
-        api = KubeApi(client)
+        api = KubeApi(client, settings.watched)
         lease = Lease(
             api,
             namespace=settings.namespace,
@@ -124,7 +126,8 @@ async def _act(api: KubeApi, reconciler: Reconciler, lease: Lease, stopping: asy
     watch = asyncio.create_task(
         kopf.operator(
             registry=make_registry(reconciler),
-            clusterwide=True,
+            clusterwide=not api.namespaces,
+            namespaces=api.namespaces,
             standalone=True,
             # By default kopf reads the name of the user, which may be missing in a container.
             identity=lease.identity,  # type: ignore[arg-type]  # a string by a name that kopf keeps to itself

@@ -22,12 +22,13 @@ KEPT_S = 15.0
 """Time after the return of `release_all` during which no operator acts, in s."""
 
 
-async def release_all(wait_s: float, *, namespace: str) -> int:
+async def release_all(wait_s: float, *, namespace: str, watched: tuple[str, ...] = ()) -> int:
     """Remove the finalizers from all clusters, gateways and readers; data and cursors stay.
 
     Args:
         wait_s: Timeout, in seconds.
         namespace: Namespace of the operator's Lease.
+        watched: The only namespaces with resources; empty for all.
 
     Returns:
         Number of resources that had one.
@@ -38,7 +39,7 @@ async def release_all(wait_s: float, *, namespace: str) -> int:
     """
     configuration = await load_config()
     async with asyncio.timeout(wait_s), ApiClient(configuration) as client:
-        api = KubeApi(client)
+        api = KubeApi(client, watched)
         identity = f"release-{secrets.token_hex(4)}"
         lease = Lease(api, namespace=namespace, name=LEASE_NAME, identity=identity, duration_s=KEPT_S)
         stops_s = await lease.seize()

@@ -32,7 +32,7 @@ spec:
         - name: release
           image: {{ include "sequencer.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [sequencer-operator, release]
+          command: [sequencer-operator, release{{ range .Values.namespaces }}, --watch={{ . }}{{ end }}]
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

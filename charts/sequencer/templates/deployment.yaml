@@ -29,6 +29,15 @@ spec:
             matchLabels: {{- include "sequencer.selector" . | nindent 14 }}
           # The pods of the previous release must not decide where the new ones go.
           matchLabelKeys: [pod-template-hash]
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {{- include "sequencer.selector" . | nindent 20 }}
+                matchLabelKeys: [pod-template-hash]
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -49,6 +58,9 @@ spec:
           args:
             - --lease-seconds={{ .Values.leaseSeconds }}
             - --log-level={{ .Values.logLevel }}
+            {{- range .Values.namespaces }}
+            - --watch={{ . }}
+            {{- end }}
             {{- with .Values.nodeImage }}
             - {{ printf "--node-image=%s" . | quote }}
             {{- end }}

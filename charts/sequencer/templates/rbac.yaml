@@ -77,16 +77,48 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [list, create]
+{{- range .Values.namespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ include "sequencer.name" $ }}-resources
+  namespace: {{ . | quote }}
+  labels: {{- include "sequencer.labels" $ | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ include "sequencer.name" $ }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "sequencer.name" $ }}
+    namespace: {{ $.Release.Namespace }}
+{{- end }}
+{{- $everywhere := include "sequencer.name" . }}
+{{- if .Values.namespaces }}
+{{- $everywhere = printf "%s-nodes" $everywhere }}
+---
+# The rules above for the kinds without a namespace.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $everywhere }}
+  labels: {{- include "sequencer.labels" . | nindent 4 }}
+rules:
+  - { apiGroups: [""], resources: [persistentvolumes], verbs: [get, patch] }
+  - { apiGroups: [scheduling.k8s.io], resources: [priorityclasses], verbs: [get] }
+  - { apiGroups: [""], resources: [nodes], verbs: [list] }
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ include "sequencer.name" . }}
+  name: {{ $everywhere }}
   labels: {{- include "sequencer.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ include "sequencer.name" . }}
+  name: {{ $everywhere }}
 subjects:
   - kind: ServiceAccount
     name: {{ include "sequencer.name" . }}
@@ -107,6 +139,11 @@ rules:
     resources: [leases]
     resourceNames: [sequencer-operator]
     verbs: [get, update]
+  {{- if .Values.namespaces }}
+  # The copies of the clusters' records, and the zones of its own pods.
+  - { apiGroups: [""], resources: [configmaps], verbs: [get, list, create, patch, delete] }
+  - { apiGroups: [""], resources: [pods], verbs: [list] }
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -235,9 +235,9 @@ class Backup(Model):
     recovery_window: Annotated[str, Field(pattern=r"^[1-9][0-9]{0,5}[hd]$")] | None = None
     """Time back to which every moment can be restored, in hours or days, such as `30d`. The archiver deletes the log
     and the snapshots that this does not need. Without this field, the log is never deleted."""
-    verify_schedule: Annotated[str, Field(min_length=1, max_length=100)] | None = None
-    """Time of regular drills, as in a CronJob, such as `0 3 * * *`. A drill replays the stored log of each service
-    through its image, and compares all outputs and states. Condition `BackupVerified` of the service has the result."""
+    verify_schedule: Annotated[str, Field(min_length=1, max_length=100)] = "0 3 * * *"
+    """Time of regular drills, as in a CronJob, or `Never`. A drill replays the stored log of each service through its
+    image, and compares all outputs and states. Condition `BackupVerified` of the service has the result."""
 
 
 class ClusterDeletionPolicy(StrEnum):

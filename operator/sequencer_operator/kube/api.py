@@ -5,6 +5,7 @@ plain objects, and an object must keep all its fields when it is written back.
 """
 
 import json
+from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -87,10 +88,11 @@ class KubeApi:
 
     Args:
         client: The official client, configured. The caller closes it.
+        namespaces: Those that a list of all namespaces reads; empty for no limit.
     """
 
-    def __init__(self, client: ApiClient) -> None:
-        self._client = client
+    def __init__(self, client: ApiClient, namespaces: Sequence[str] = ()) -> None:
+        self._client, self.namespaces = client, namespaces
         self.writes = 0
         """Number of requests since the start that could change an object."""
 
@@ -110,6 +112,12 @@ class KubeApi:
         self, kind: str, namespace: str = "", *, labels: str = "", fields: str = ""
     ) -> list[JsonObject]:
         """Read all objects of a kind, page by page; from all namespaces if none is given."""
+        if self.namespaces and not namespace and kind not in _WITHOUT_NAMESPACE:
+            return [
+                it
+                for one in self.namespaces
+                for it in await self.list(kind, one, labels=labels, fields=fields)
+            ]
         found: list[JsonObject] = []
         selectors = {"labelSelector": labels, "fieldSelector": fields}
         query = {"limit": str(PAGE), **{name: value for name, value in selectors.items() if value}}

@@ -30,12 +30,15 @@ from sequencer_operator.plan.cluster.backup import STATUS_PORT
 from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.identity import identity_from_status, parse_identity
 from sequencer_operator.plan.cluster.orphans import silent_services
+from sequencer_operator.plan.cluster.placement import is_zone_redundant
 from sequencer_operator.plan.conditions import find_true
 from sequencer_operator.plan.facts import ClusterFacts, Identity, LearnerFacts, Owner, PodFacts, SetFacts
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
+    FOLLOWS_LABEL,
     MEMBER_LABEL,
     PART_LABEL,
+    SERVICE_LABEL,
     credentials_name,
     members_name,
     record_copy_name,
@@ -44,6 +47,7 @@ from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY, bracketed
 from sequencer_operator.plan.permissions import BACKUP, MEMBERS, OPERATOR, logged_name
 from sequencer_operator.plan.references import pod_references, store_references
 from sequencer_operator.plan.secondary_facts import WAITS, WaitingService
+from sequencer_operator.plan.service.image_canary import canary_name
 
 logger = logging.getLogger(__name__)
 
@@ -161,6 +165,9 @@ async def observe_cluster(
         pulls=_pods(pods, "pull"),
         salvages=_pods(pods, "salvage"),
         followers=await _read_followers(api, owner) if silent_services(nodes.values()) else frozenset(),
+        programs=await _read_programs(api, owner, operator_namespace)
+        if is_zone_redundant(resource.spec)
+        else {},
         backup_pod=None if copier is None else pod_facts(copier),
         backup=backup,
         references=references,
@@ -178,6 +185,30 @@ async def _read_followers(api: KubeApi, owner: Owner) -> frozenset[str | int]:
         for one in await api.list("StateMachineService", owner.namespace)
         if one["spec"].get("clusterRef") == owner.name
     )
+
+
+async def _read_programs(api: KubeApi, owner: Owner, operator_namespace: str) -> dict[str, tuple[str, ...]]:
+    replicas, gateways, operators = await asyncio.gather(
+        api.list("Pod", owner.namespace, labels=f"{FOLLOWS_LABEL}={owner.name},{PART_LABEL}=replica"),
+        api.list("Pod", owner.namespace, labels=f"{PART_LABEL}=http"),
+        api.list("Pod", operator_namespace, labels="app.kubernetes.io/name=sequencer-operator"),
+    )
+    # The one pod that tries a new image answers nobody.
+    sets = ((one["metadata"]["name"].rpartition("-")[0], one) for one in replicas)
+    pods = [
+        *(
+            (f"StatefulSet {name}", one)
+            for name, one in sets
+            if name != canary_name(one["metadata"]["labels"][SERVICE_LABEL])
+        ),
+        *((f"Deployment {one['metadata']['labels'].get('sequencer.dev/http')}", one) for one in gateways),
+        *(("the operator", one) for one in operators),
+    ]
+    found: dict[str, tuple[str, ...]] = {}
+    for name, pod in pods:
+        if not (facts := pod_facts(pod)).is_deleting and not facts.is_finished:
+            found[name] = (*found.get(name, ()), facts.kube_node)
+    return found
 
 
 async def _read_waiting(api: KubeApi, owner: Owner) -> tuple[WaitingService, ...]:

@@ -98,6 +98,7 @@ async def observe_service(
         is_cluster_deleted=found_cluster is not None and "deletionTimestamp" in found_cluster["metadata"],
         backup=None if cluster is None else cluster.spec.backup,
         user_id=IMAGE_USER if cluster is None else cluster.spec.pod.user_id,
+        zone_key=(cluster or SequencerCluster()).spec.placement.zone_key,
         outdated_at=None if found_cluster is None else _outdated_at(found_cluster, identity),
         data_path=f"{cluster.spec.storage.path}/{identity.cluster}"
         if cluster is not None and identity is not None and cluster.spec.storage.type is StorageType.HOST

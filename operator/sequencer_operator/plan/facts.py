@@ -333,6 +333,8 @@ class ClusterFacts:
     """Pods that store the log of a stopped member, by member."""
     followers: frozenset[str | int] = frozenset()
     """Names or ids in the log of the services that have a resource; only read if a service has no replica."""
+    programs: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """Kubernetes nodes of the pods of each service, gateway and the operator; only read for `ZoneRedundant`."""
     backup_pod: PodFacts | None = None
     """Pod that copies the log to object stores."""
     backup: BackupFacts | None = None

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from sequencer_operator.api.cluster import Backup
+from sequencer_operator.api.cluster import Backup, Placement
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.pods import IMAGE_USER
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
@@ -111,6 +111,8 @@ class ServiceFacts:
     """Object stores of that cluster."""
     user_id: str = IMAGE_USER
     """User of its members. They share their log and their sockets only with processes of that user."""
+    zone_key: str = Placement().zone_key
+    """Label of a Kubernetes node that names its zone."""
     references: dict[Reference, Content] = field(default_factory=dict)
     """Secrets and ConfigMaps that the replicas of any version read."""
     read_at: datetime | None = None

@@ -34,6 +34,22 @@ def test_thousands_of_foreign_pods_cost_no_memory(tmp_path: Path) -> None:
     assert peak_mib_beside(5000) - peak_mib_beside(0) < 10
 
 
+def test_an_operator_with_namespaces_asks_for_nothing_in_others(tmp_path: Path) -> None:
+    async def story(stage: Stage) -> None:
+        metadata = {"name": "foreign", "namespace": "shop"}
+        stage.kube.put("sequencerclusters", {"metadata": metadata, "spec": {"image": "node:1"}})
+        stage.fork("", "--watch", "trading", "--watch", "empty")
+        await until(lambda: stage.kube.watched("sequencerclusters"), "clusters are watched")
+        stage.add_cluster(placement={"zoneRedundant": True})
+        await until(lambda: stage.phase() != "", "the cluster is noticed")
+        paths = {path for path in stage.kube.paths if re.search("(pods|sets|maps|clusters|services)$", path)}
+        namespaces = {"".join(re.findall("/namespaces/([^/]+)", path)) for path in paths}
+        assert namespaces == {"trading", "empty", "sequencer-system"}
+        assert "status" not in stage.kube.get("sequencerclusters", "foreign", "shop")
+
+    run(tmp_path, story)
+
+
 def test_definitions_that_are_served_late_are_noticed(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.kube.has_definitions = False

@@ -83,6 +83,8 @@ class FakeKubernetes:
     def __init__(self) -> None:
         self.objects: dict[Key, Object] = {}
         self.writes: Counter[str] = Counter()
+        self.paths: set[str] = set()
+        """Of all requests."""
         self.fails_from: int | None = None
         """All writes from this number on are refused, as if the operator had died there."""
         self.refuses: Callable[[str, Key], str] = lambda method, key: ""
@@ -218,6 +220,7 @@ class FakeKubernetes:
         self._written_at = time.monotonic()
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:
+        self.paths.add(request.path)
         key, part = _key_of(request.path)
         plural, namespace, name = key
         if request.method == "GET" and not name:

@@ -316,11 +316,11 @@ class Stage:
         self.started.append(Operator(process, address, log))
         return self.started[-1]
 
-    def fork(self, listen: str = "") -> Operator:
+    def fork(self, listen: str = "", *options: str) -> Operator:
         """As `start`, without the time of the imports. The memory of such a process is not that of an operator."""
         words, address, log = self._next_operator(listen, LEASE_S)
         log.touch()
-        self.started.append(Operator(ForkedProcess(words, self.directory, log), address, log))
+        self.started.append(Operator(ForkedProcess([*words, *options], self.directory, log), address, log))
         return self.started[-1]
 
     def _next_operator(self, listen: str, lease_s: float) -> tuple[list[str], str, Path]:

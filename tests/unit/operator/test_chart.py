@@ -108,6 +108,40 @@ def test_two_releases_do_not_share_names(helm: str) -> None:
     assert not names[0] & names[1]
 
 
+def test_an_operator_with_namespaces_has_no_secrets_in_others(helm: str) -> None:
+    rendered = documents(render_chart(helm, "--set", "namespaces={bank,shop}"))
+    roles = {(one["kind"], one["metadata"]["name"]): one["rules"] for one in rendered if "rules" in one}
+    granted = {
+        (one["metadata"].get("namespace"), resource)
+        for one in rendered
+        if "roleRef" in one
+        for rule in roles[one["roleRef"]["kind"], one["roleRef"]["name"]]
+        for resource in rule["resources"]
+    }
+    assert {where for where, resource in granted if resource == "secrets"} == {"bank", "shop"}
+    assert {resource for where, resource in granted if not where} == {
+        "nodes",
+        "persistentvolumes",
+        "priorityclasses",
+    }
+    for one in rendered:
+        if one["kind"] in ("Deployment", "Job"):
+            (container,) = one["spec"]["template"]["spec"]["containers"]
+            assert {"--watch=bank", "--watch=shop"} <= {*container["command"], *container.get("args", ())}
+
+
+def test_the_alerts_are_on_where_their_kinds_exist(helm: str) -> None:
+    def kinds(*options: str) -> set[str]:
+        return {one["kind"] for one in documents(render_chart(helm, *options))} & {
+            "PodMonitor",
+            "PrometheusRule",
+        }
+
+    served = [f"--api-versions=monitoring.coreos.com/v1/{kind}" for kind in ("PodMonitor", "PrometheusRule")]
+    assert (kinds(), kinds(*served)) == (set(), {"PodMonitor", "PrometheusRule"})
+    assert kinds(*served, "--set", "monitoring.rules.enabled=false") == {"PodMonitor"}
+
+
 MONITORING = (
     *("--set", "crds.install=false,monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true"),
     *("--set", "monitoring.dashboards.enabled=true,monitoring.labels.release=prometheus"),

@@ -407,7 +407,9 @@ def test_drills_test_the_backup_of_a_service_and_are_reported() -> None:
     # A changed schedule restarts no replica.
     later = replace(facts, backup=backup.model_copy(update={"verify_schedule": "0 4 * * *"}))
     assert told(plan_service(later)) == ["CronJob risk-drill"]
-    assert told(plan_service(replace(facts, backup=Backup(stores=["s3://bucket"])))) == ["delete risk-drill"]
+    assert told(plan_service(replace(facts, backup=Backup(stores=["s3://bucket"])))) == []
+    never = Backup(stores=["s3://bucket"], verify_schedule="Never")
+    assert told(plan_service(replace(facts, backup=never))) == ["delete risk-drill"]
 
 
 def test_the_variables_of_a_replica_name_the_connection_of_its_command_line() -> None:

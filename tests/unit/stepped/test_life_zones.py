@@ -7,13 +7,13 @@ import pytest
 from life.operator.ground import Ground, whose
 from life.operator.history import History
 from life.operator.properties import conditions_of
-from life.operator.shipped import KIND
+from life.operator.shipped import KIND, Operator
 from life.operator.steps import Setting
 from life.steps import parse
 from life.story import Story
 from sequencer.cli.backup.app import app
 from sequencer_operator.plan.cluster.placement import preferred_leaders
-from sequencer_operator.plan.names import REPLACE_ANNOTATION
+from sequencer_operator.plan.names import FOLLOWS_LABEL, PART_LABEL, REPLACE_ANNOTATION, SERVICE_LABEL
 from support.expected import expect
 from support.operator.world import World, settle, spec
 from typer.main import get_command
@@ -85,6 +85,35 @@ def test_a_cluster_of_one_zone_gets_a_second_one_by_the_advice_and_without_a_res
     member = cluster.condition("ZoneRedundant")["facts"]["member"]
     cluster.play("settle", metadata={"annotations": {REPLACE_ANNOTATION: str(member)}})
     assert cluster.zones() == EVEN
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        {PART_LABEL: "replica", FOLLOWS_LABEL: "main", SERVICE_LABEL: "till"},
+        {PART_LABEL: "http", "sequencer.dev/http": "api"},
+        {PART_LABEL: "none", "app.kubernetes.io/name": "sequencer-operator"},
+    ],
+    ids=["replicas", "gateways", "operator"],
+)
+def test_a_program_in_one_zone_is_not_redundant(run, monkeypatch, labels):
+    cluster, listed, pods = Cluster(run), Operator.list, []
+
+    async def with_pods(api, kind, namespace="", *, labels="", **more):
+        wanted = dict(one.split("=") for one in labels.split(",") if one).items()
+        added = [one for one in pods if kind == "Pod" and wanted <= one["metadata"]["labels"].items()]
+        return await listed(api, kind, namespace, labels=labels, **more) + added
+
+    monkeypatch.setattr(Operator, "list", with_pods)
+    reasons = []
+    for machine in sorted(cluster.ground.machines.values(), key=lambda one: one.zone)[:3]:
+        own = {"name": f"till-{len(pods)}", "uid": machine.name, "labels": labels}
+        pods.append(
+            {"metadata": cluster.ground.pods()[0]["metadata"] | own, "spec": {"nodeName": machine.name}}
+        )
+        cluster.play("wait:one wait:one")
+        reasons.append(cluster.condition("ZoneRedundant")["reason"])
+    assert reasons == ["ProgramInOneZone", "ProgramInOneZone", "Spread"]
 
 
 def test_an_upgrade_hands_the_leadership_over_within_its_zone(run):

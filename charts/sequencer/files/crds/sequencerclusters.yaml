@@ -621,12 +621,13 @@ spec:
                     description: Time back to which every moment can be restored, in hours or days, such as `30d`. The archiver
                       deletes the log and the snapshots that this does not need. Without this field, the log is never deleted.
                   verifySchedule:
+                    default: 0 3 * * *
+                    description: Time of regular drills, as in a CronJob, or `Never`. A drill replays the stored log of each
+                      service through its image, and compares all outputs and states. Condition `BackupVerified` of the service
+                      has the result.
                     maxLength: 100
                     minLength: 1
                     type: string
-                    description: Time of regular drills, as in a CronJob, such as `0 3 * * *`. A drill replays the stored
-                      log of each service through its image, and compares all outputs and states. Condition `BackupVerified`
-                      of the service has the result.
                 required:
                 - stores
                 type: object

@@ -1,5 +1,5 @@
 {{- with (.Values.monitoring).rules }}
-{{- if .enabled }}
+{{- if dig "enabled" ($.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PrometheusRule") . }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

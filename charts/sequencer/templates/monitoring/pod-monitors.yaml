@@ -1,5 +1,5 @@
 {{- with (.Values.monitoring).podMonitor }}
-{{- if .enabled }}
+{{- if dig "enabled" ($.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor") . }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

@@ -85,12 +85,16 @@ def http_resources(
         },
     }
     spread = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway"}
+    # The pods of the previous release must not decide where the new ones go.
+    own = {"labelSelector": {"matchLabels": labels}, "matchLabelKeys": ["pod-template-hash"]}
+    zones = {"weight": 100, "podAffinityTerm": own | {"topologyKey": "topology.kubernetes.io/zone"}}
     pod = {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
         "terminationGracePeriodSeconds": _DRAIN_S + round(2 * settings.limits.timeout_s) + 5,
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "topologySpreadConstraints": [spread | {"labelSelector": {"matchLabels": labels}}],
+        "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [zones]}},
         **(
             {"imagePullSecrets": entry.read("imagePullSecrets", _TABLES)}
             if "imagePullSecrets" in entry.table

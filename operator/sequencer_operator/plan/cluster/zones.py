@@ -1,4 +1,4 @@
-"""The condition `ZoneRedundant`: whether each commit needs a voter outside of any one zone.
+"""The condition `ZoneRedundant`: whether each commit has a voter, and each program a pod, outside of any one zone.
 
 Invariant: the condition is not true from before a change of the voters may give a zone the majority, until that change
 has ended. The record names a joining or leaving member before the log does, and both outcomes count.
@@ -67,6 +67,14 @@ def _judge(facts: ClusterFacts, identity: Identity, health: Health) -> Claim:
             "members in three zones, or a cluster with log.durability Fsync."
         )
         return Claim(_CONDITION, False, "NotDurable", text)
+    zone_by_node = {one.name: one.labels.get(facts.spec.placement.zone_key) for one in facts.kube_nodes}
+    for program, nodes in sorted(facts.programs.items()):
+        if len({zone_by_node.get(node) for node in nodes} - {None}) < 2:
+            text = (
+                f"No zone has a majority of the voters, but {program} has no pods in two zones. Give it two or more "
+                "replicas and room in another zone, and then delete one of its pods."
+            )
+            return Claim(_CONDITION, False, "ProgramInOneZone", text)
     effect = (
         "stops without a zone that has half of them" if has_half else "has a majority without any one zone"
     )

@@ -40,7 +40,7 @@ def service_objects(facts: ServiceFacts) -> list[JsonObject]:
     backup = facts.backup
     # The replicas of a secondary site drill by themselves.
     has_log = facts.spec.kind is ServiceKind.MACHINE and not (facts.identity and facts.identity.is_waiting)
-    if has_log and backup is not None and backup.verify_schedule is not None:
+    if has_log and backup is not None and backup.verify_schedule != "Never":
         built.append(drill_job(facts, backup, backup.verify_schedule))
     if facts.spec.network is not None:
         built.append(_way_in(facts, selector))

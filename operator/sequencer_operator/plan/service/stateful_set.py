@@ -158,7 +158,19 @@ def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
                         },
                     }
                 ]
-            }
+            },
+            # With a constraint for zones, nodes without that label would lose the one for hosts too.
+            "podAntiAffinity": {
+                "preferredDuringSchedulingIgnoredDuringExecution": [
+                    {
+                        "weight": 100,
+                        "podAffinityTerm": {
+                            "labelSelector": {"matchLabels": selector},
+                            "topologyKey": facts.zone_key,
+                        },
+                    }
+                ]
+            },
         },
         "topologySpreadConstraints": [
             {
