@@ -134,7 +134,12 @@ class Keys(RuleBasedStateMachine):
             assert self.call(order) == (answer if first == how else "key_reused")
             return
         if caller and count >= KEYS_MAX:
-            assert self.call(order) == "too_many_keys"
+            with pytest.raises(BackpressureError) as refused:
+                self.log.call(self.desk, order, Done | Refused)
+            assert (refused.value.kind, refused.value.retry_after_s) == (
+                "too_many_keys",
+                count_end_s - self.now_s,
+            )
             return
         self.counts[caller], end_s = (count + 1, count_end_s), self.now_s + LIFETIME_S
         self.runs += how in ("now", "later", "timer")

@@ -351,7 +351,7 @@ def test_the_promotion_is_rehearsed_with_the_way_back(tmp_path: Path) -> None:
         assert (rehearsal.lost, rehearsal.problem, rehearsal.way_back) == (lost, "", "")
     failed = run(bank, Broken)[0]
     assert failed.rehearsal is not None
-    assert "KeyError: 'limits'" in failed.rehearsal.problem
+    assert "KeyError: «'limits'»" in failed.rehearsal.problem
     assert counts(failed) == (0, 0, 0)
 
 

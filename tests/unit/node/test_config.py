@@ -11,13 +11,13 @@ import msgspec
 import pytest
 from generate_reference import REFERENCE, config_page
 from sequencer import _native
+from sequencer._system._addresses import is_loopback
 from sequencer.errors import ConfigError
 from sequencer.node import NodeConfig, read_config
 from sequencer.node.config import PAYLOAD_BYTES_MAX, Durability, Idle, Limits
 from sequencer.node.config_check import (
     FRAME_ALIGNMENT_BYTES,
     FRAME_HEADER_BYTES,
-    is_loopback,
     split_address,
 )
 from sequencer.node.config_file import config_to_json, config_to_toml, parse_config, read_admin_token

@@ -214,4 +214,4 @@ def test_a_replica_reports_an_error_that_is_not_unicode(tmp_path, caplog):
     with bank.replica(Garbling, 1) as host:
         bank.deposit(1)
         bank.run(host)
-        assert "ValueError: caf?" in bank.connected()[0].halt.cause
+        assert "ValueError: «caf?»" in bank.connected()[0].halt.cause

@@ -1,12 +1,14 @@
 """Mistakes with `once`, services that share a command, and whose answer a call gets. `test_keys.py` has the model."""
 
 from datetime import timedelta
+from types import SimpleNamespace
 from typing import Annotated
 
 import pytest
 from msgspec import Meta, Struct, msgpack
 from sequencer import MemoryLog, Reject, Request, Requests, StateMachine, handles, message, upcast
 from sequencer._native import PAYLOAD_BYTES_MAX
+from sequencer._records._rules import Rules
 from sequencer.canary.matching import Matching
 from sequencer.catalogue.changes import message_changes
 from sequencer.catalogue.contract import conflicts
@@ -115,6 +117,17 @@ def test_a_call_never_takes_the_answer_of_another_caller():
     assert (caught.value.kind, auction.outputs) == ("in_progress", [Won("ann")])
     assert log.call(auction, Bid(Request("a", "ann")), Won) == Won("ann")
     assert oldest_request_ns(auction._replicas.kernels[0]) == log.time_ns
+
+
+@pytest.mark.parametrize(("rules", "seen"), [(Rules.STRICT, 2), (Rules.EXACT, 3)])
+def test_a_caller_has_no_default_limit_but_earlier_epochs_keep_theirs(monkeypatch, rules, seen):
+    monkeypatch.setattr("sequencer.state_machine._keys._EARLIER_KEYS_MAX", 2)
+    monkeypatch.setattr("sequencer.testing._log.Rules", SimpleNamespace(EXACT=rules))
+    log, machine = MemoryLog(), listener(DAY)
+    audit = log.start(machine)
+    for key in "abc":
+        log.publish(Bid(Request(key, "ann")))
+    assert audit.machine(machine).seen == seen
 
 
 def test_an_empty_key_is_refused():

@@ -365,7 +365,7 @@ class Careless(Teller, name="Teller"):
 def test_a_conversion_that_fails_refuses_the_upgrade() -> None:
     log = MemoryLog()
     teller = log.start(Teller)
-    with pytest.raises(HandoverError, match="KeyError: 'limits'"):
+    with pytest.raises(HandoverError, match="KeyError: «'limits'»"):
         log.upgrade(teller, Careless)
 
 

@@ -77,7 +77,7 @@ class Conflict(Struct, frozen=True, kw_only=True):
         if self.is_about_keys:
             first = "Let one of them handle the other's answer instead, which comes once."
         elif self.other == CLIENTS and self.is_dropped:
-            first = "Stop each client that sets this field, and then accept the loss."
+            first = "Stop each client whose class has this field, and then accept the loss."
         elif self.other == CLIENTS:
             first = f"Keep reading {self.message} as the active code does."
         elif self.is_switching:

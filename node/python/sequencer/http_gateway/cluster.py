@@ -191,7 +191,7 @@ class Cluster:
                 ) from error
             raise self._refusal(error, "unknown_result", f"The result is unknown. {advice}.") from error
         if reply.answer is None:
-            raise Refusal(reply.state, _REPLIES[reply.state])
+            raise Refusal(reply.state, _REPLIES[reply.state], wait_s=reply.wait_s or 1)
         return reply.answer
 
     async def query(self, service: str, message: Struct) -> Content:

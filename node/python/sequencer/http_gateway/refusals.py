@@ -35,9 +35,9 @@ CONTENT_TYPE: Final = "application/problem+json"
 class Refusal(Exception):  # an outcome, not an error
     """Ends a request. Its text goes to an outsider, so it names nothing of the cluster."""
 
-    def __init__(self, code: str, detail: str) -> None:
+    def __init__(self, code: str, detail: str, *, wait_s: int = 1) -> None:
         super().__init__(detail)
-        self.code, self.status = code, STATUSES[code]
+        self.code, self.status, self._wait_s = code, STATUSES[code], wait_s
 
     @property
     def body(self) -> bytes:
@@ -52,7 +52,7 @@ class Refusal(Exception):  # an outcome, not an error
         """Its headers, except for the length."""
         found = [(b"content-type", CONTENT_TYPE.encode())]
         if self.status in REPEATED:
-            found.append((b"retry-after", b"1"))
+            found.append((b"retry-after", b"%d" % self._wait_s))
         elif self.status == HTTPStatus.UNAUTHORIZED:
             found.append((b"www-authenticate", b"Bearer"))
         elif self.code in ("body_too_large", "body_too_slow"):

@@ -5,7 +5,7 @@ refused, and so would run some repeats.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, get_args
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, get_args
 
 import msgspec
 
@@ -19,6 +19,8 @@ from sequencer.state_machine.requests import Requests, request_field
 if TYPE_CHECKING:
     from sequencer._native import ServiceClock
     from sequencer.state_machine._running_context import Shared
+
+_EARLIER_KEYS_MAX: Final = 1_000_000
 
 
 def declared_requests(classes: Sequence[type]) -> list[tuple[type, str, tuple[Any, ...]]]:
@@ -100,6 +102,7 @@ class Keys(NamedTuple):
         state: Attributes of the state machine that has the `Requests`.
         table: Name of that attribute.
         field: Name of the message's field with the `Request`.
+        earlier_keys_max: The limit under rules before the exact ones.
         encode_skip: Returns the notice for a skipped message, by its schema id and version.
         clock: Knows the rules of the epoch.
     """
@@ -109,6 +112,7 @@ class Keys(NamedTuple):
     field: str
     keep_ns: int
     keys_max: int
+    earlier_keys_max: int
     encode_reply: Callable[..., bytes]
     encode_skip: Callable[[int, int], bytes]
     clock: "ServiceClock"
@@ -117,13 +121,14 @@ class Keys(NamedTuple):
 def keys_of(struct: type[msgspec.Struct], once: Once, shared: "Shared") -> Keys:
     """Return the keys of one of the `keyed_messages`."""
     ((cls, name, _),) = declared_requests(list(shared.machines))
-    state, keys_max = vars(shared.machines[cls]), min(once.keys_max, 2**63)
+    keys_max = min(once.keys_max or 2**63, 2**63)
     return Keys(
-        state,
+        vars(shared.machines[cls]),
         name,
         request_field(struct),
         once.keep_ns,
         keys_max,
+        keys_max if once.keys_max else _EARLIER_KEYS_MAX,
         shared.encode_reply,
         _encode_skip,
         shared.clock,

@@ -47,7 +47,7 @@ class Once(NamedTuple):
     """The arguments `once` and `keys_max` of a handler; `once=False` has the lifetime 0."""
 
     keep_ns: int
-    keys_max: int
+    keys_max: int | None
 
 
 class Mark(NamedTuple):
@@ -145,7 +145,7 @@ def handles(
     message: type[Msg],
     *,
     once: timedelta | Literal[False] | None = None,
-    keys_max: int = 1_000_000,
+    keys_max: int | None = None,
     bad_input: Literal["halt", "notice"] = "halt",
 ) -> Callable[[Callable[[S, Msg, Context], None]], Callable[[S, Msg, Context], None]]:
     """Mark the method that handles a message: `def method(self, message, ctx) -> None`.
@@ -153,7 +153,8 @@ def handles(
     Args:
         once: Required for a message with a `Request`. For this time after the answer, a repeat of the caller's key gets
             that answer, and reaches no validator or handler; see `Requests`. False lets each repeat run.
-        keys_max: With `once`, the number of new keys that one caller may use within that time.
+        keys_max: With `once`, the number of new keys that one caller may use within that time. Without it
+            there is no limit, or one of a million under rules before the exact ones.
         bad_input: What a strict service does if another service emits this message in a form that it cannot decode.
             With `notice` it goes on without the message, if all its handlers of the message say so.
     """
@@ -163,7 +164,7 @@ def handles(
     if not (given is None or given is False or (isinstance(given, timedelta) and given > timedelta(0))):
         text = f"`once` is the lifetime of a key, such as timedelta(hours=24), or False; not {once!r}"
         raise MisuseError(text, path="@handles")
-    if type(keys_max) is not int or keys_max < 1:
+    if keys_max is not None and (type(keys_max) is not int or keys_max < 1):
         raise MisuseError(f"`keys_max` must be a positive int, not {keys_max!r}", path="@handles")
     keys = None if once is None else Once(min(duration_ns(once), END_MAX_NS) if once else 0, keys_max)
     return _marker(Mark("handles", message, bad_input == "notice", keys))

@@ -47,10 +47,16 @@ class Shared:
         """Largest output that the leader admits."""
 
     def encode_reply(
-        self, caller: str, key: str, state: ReplyState, answer: Content | None, is_late: bool = False
+        self,
+        caller: str,
+        key: str,
+        state: ReplyState,
+        answer: Content | None,
+        is_late: bool = False,
+        wait_s: int = 0,
     ) -> bytes:
         """Return the payload of a reply, or stop in front of an input whose reply the leader would refuse."""
-        if len(payload := encode(Reply(caller, key, state, answer, is_late))) > self.bytes_max:
+        if len(payload := encode(Reply(caller, key, state, answer, is_late, wait_s))) > self.bytes_max:
             raise _too_large("the answer and its key make a reply", len(payload), self.bytes_max)
         return payload
 

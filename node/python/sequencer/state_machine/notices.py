@@ -88,6 +88,7 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
     Attributes:
         answer: With the state `answered`: the first answer, or the notice, as it was emitted.
         is_late: Whether a later handler or a timer has answered. Any other reply has an attempt as its cause.
+        wait_s: With `too_many_keys`: seconds until the caller may use new keys; 0 under rules before the exact ones.
     """
 
     caller: str
@@ -95,6 +96,7 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
     state: ReplyState = "answered"
     answer: Content | None = None
     is_late: bool = False
+    wait_s: int = 0
 
     def decode(self, answers: "TypeForm[A]") -> A | None:
         """Return the answer if it has one of these classes, such as `Booked | Refused`; otherwise None."""

@@ -46,7 +46,7 @@ def _error_of(reply: Reply, service: int | str, position: Position, what: str) -
         )
         step = Step("Repeat the call later with this key, or raise `keys_max` of the handler.")
         problem = Problem("too_many_keys", text, facts, (step,))
-        return problem.error(BackpressureError, retry_after_s=60.0, kind=problem.code)
+        return problem.error(BackpressureError, retry_after_s=reply.wait_s or 60.0, kind=problem.code)
     step = Step("Give each request a key of its own.")
     if reply.state == "key_reused":
         text = (

@@ -64,6 +64,7 @@ pub(super) struct Keys {
     field: Py<PyString>,
     keep_ns: u64,
     keys_max: u64,
+    earlier_keys_max: u64,
     encode_reply: Py<PyAny>,
     encode_skip: Py<PyAny>,
     clock: Py<ServiceClock>,
@@ -84,6 +85,7 @@ impl Keys {
         let key: String = request.getattr(intern!(py, "key"))?.extract()?;
         let digest = digest_of(head, request.getattr(intern!(py, "digest"))?.extract()?);
         let rows = RequestRows { table: &self.table(py)?, caller: &caller, key: &key, now_ns: head.time_ns };
+        let mut wait_s = 0;
         let (state, answer) = match rows.find()? {
             _ if key.is_empty() => ("key_missing", None),
             Some((first, _)) if first != digest => ("key_reused", None),
@@ -91,16 +93,21 @@ impl Keys {
             Some((_, Known::Answered(answer))) => ("answered", Some(answer)),
             None => {
                 let count = (!caller.is_empty()).then(|| rows.count(self.keep_ns)).transpose()?;
-                if count.is_none_or(|it| it.keys < self.keys_max) {
+                let is_exact = self.clock.get().rules() >= Rules::Exact;
+                let keys_max = if is_exact { self.keys_max } else { self.earlier_keys_max };
+                let Some(full) = count.filter(|it| it.keys >= keys_max) else {
                     let first_output = outbox.len();
                     *locked(&running.0) =
                         Some(NewRequest { caller, key, digest, count, answer: None, first_output });
                     return Ok(true);
+                };
+                if is_exact {
+                    wait_s = full.end_ns.saturating_sub(head.time_ns).div_ceil(1_000_000_000);
                 }
                 ("too_many_keys", None)
             }
         };
-        self.reply(&rows, state, answer.as_ref(), head, outbox).map(|()| false)
+        self.reply(&rows, (state, wait_s), answer.as_ref(), head, outbox).map(|()| false)
     }
 
     /// Stores the key, with the answer of a handler or else with a refusal: the event of a `Reject`, or a notice.
@@ -126,10 +133,10 @@ impl Keys {
         }
         let Some(answer) = refusal.or(answer) else {
             rows.open(&digest, self.keep_ns)?;
-            return self.reply(&rows, "in_progress", None, head, outbox);
+            return self.reply(&rows, ("in_progress", 0), None, head, outbox);
         };
         rows.close(&digest, &answer, self.keep_ns)?;
-        self.reply(&rows, "answered", Some(&answer), head, outbox)
+        self.reply(&rows, ("answered", 0), Some(&answer), head, outbox)
     }
 
     /// Stores the key of a message that the log skips, so that its repeats do not halt the service again.
@@ -163,14 +170,15 @@ impl Keys {
     fn reply(
         &self,
         rows: &RequestRows<'_, '_>,
-        state: &str,
+        (state, wait_s): (&str, u64),
         answer: Option<&Answer>,
         head: &Head<'_>,
         outbox: &mut Outbox,
     ) -> PyResult<()> {
         let py = rows.table.py();
         let answer = answer.map(|(schema, payload)| (schema.id, schema.version, PyBytes::new(py, payload)));
-        let reply = self.encode_reply.bind(py).call1((rows.caller, rows.key, state, answer))?;
+        let reply =
+            self.encode_reply.bind(py).call1((rows.caller, rows.key, state, answer, false, wait_s))?;
         outbox.push(NO_SCHEMA, head.at, reply.extract()?);
         Ok(())
     }

@@ -34,7 +34,7 @@ pub(crate) enum Known {
 #[derive(Clone, Copy)]
 pub(crate) struct Count {
     pub(crate) keys: u64,
-    end_ns: u64,
+    pub(crate) end_ns: u64,
 }
 
 /// The rows of one request, at the time of an input.
