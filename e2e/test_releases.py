@@ -87,7 +87,7 @@ def test_the_advice_of_a_halted_service_works_from_a_laptop(namespace, provider,
     bank, administrator = Bank(new_cluster(namespace, replicas=1)), new_administrator(namespace, tmp_path)
 
     def follow(message, command):
-        assert re.search(r"position \d+: .*an unlucky amount", message)
+        assert re.search(r"position \d+: .*ValueError: «…»", message)
         (advice,) = re.findall(rf"`kubectl sequencer ({command} [^`]*)`", message)
         run_plugin(namespace, *shlex.split(advice), kubeconfig=administrator)
 

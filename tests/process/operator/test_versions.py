@@ -65,7 +65,8 @@ def test_a_halted_version_says_so_and_is_left_by_a_rollback_or_by_corrected_code
                 await bank.pay(POISON)
             assert waiting.value.kind == "service_halted"
             await bank.until(lambda: bank.condition("Ready").get("reason") == "Stopped", "the halt")
-            assert "an unlucky amount" in bank.condition("Ready")["message"]
+            message = bank.condition("Ready")["message"]
+            assert "ValueError: «…»" in message and "sequencer service status" in message
 
         bank.build("bank:1", is_faulty=True)
         bank.build("bank:2", surcharge=1)

@@ -66,9 +66,12 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
         if facts.spec.version > log.runner:
             way += f", or let version {facts.spec.version} take over as in {_RUNBOOK}"
     skip = service_step(facts, ", or skip the message with {command}", "service skip", (str(halt.position),))
+    show = (
+        service_step(facts, " {command} shows the values.", "service status") if "«…»" in halt.error else ""
+    )
     return (
         f"Version {log.version} has stopped at the message at position {halt.position}: "
-        f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if needs_code else skip}."
+        f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if needs_code else skip}.{show}"
     )
 
 
