@@ -29,6 +29,12 @@ from support.processes.services import TESTS, ReplicaProcess
 MARK = "DE89370400440532013000"
 SERVICE = f"/v1/services/{service_id('payer')}"
 CANARIES = {2: "Differing", 3: "Violating", 4: "Unconvertible"}
+OTHERS = {
+    0: ("reader", "telling:Stopping", "--name", "mail"),
+    5: ("reader", "narrow:Misreading", "--name", "narrow"),
+    6: ("gateway", "narrow:Narrow", "--group", "door", "--name", "east"),
+}
+FINDS_TESTS = {"PYTHONPATH": str(TESTS)}
 PAGES = (
     "/metrics",
     "/healthz",
@@ -60,13 +66,13 @@ def get(cluster, address, path, identity=""):
 
 @pytest.fixture(scope="module")
 def planted(tmp_path_factory):
-    """Yield the cluster, the admin endpoint of its leader, and the metrics ports by version; 0 for the reader."""
+    """Yield the cluster, the admin endpoint of its leader, and the metrics ports by version, and as in `OTHERS`."""
     rules = "[identities.monitor]\nmonitor = true"
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(SecureCluster(tmp_path_factory.mktemp("values"), rules))
         cluster.wait_until_all_agree()
         leader = cluster.configs[cluster.leader()].admin
-        ports = {version: f"127.0.0.1:{port}" for version, port in enumerate(free_ports(5))}
+        ports = {version: f"127.0.0.1:{port}" for version, port in enumerate(free_ports(7))}
         # As while a cluster turns TLS on.
         wrap = (
             "env",
@@ -88,17 +94,13 @@ def planted(tmp_path_factory):
 
         active = start(1, "Payer")
         active.wait_until_ready()
-        words = [
-            "reader",
-            "run",
-            "support.machines.telling:Stopping",
-            "--name",
-            "mail",
-            "--metrics",
-            ports[0],
-        ]
-        words += ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
-        stack.enter_context(Program(words, cluster.directory / "mail.log", wrap=wrap, cwd=TESTS))
+        for number, (kind, name, *options) in OTHERS.items():
+            words = [kind, "run", f"support.machines.{name}", "--metrics", ports[number], *options]
+            words += ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
+            log = cluster.directory / f"{number}.log"
+            stack.enter_context(
+                Program(words, log, wrap=wrap, cwd=cluster.directory, environment=FINDS_TESTS)
+            )
         tls = cluster.certificates.write("operator")
         client = stack.enter_context(Client(list(cluster.addresses.values()), cluster=cluster.name, tls=tls))
         session = client.open_session("till")
@@ -106,7 +108,13 @@ def planted(tmp_path_factory):
         def pay():
             session.publish(Pay(MARK))
 
-        wait_for_mark("/v1/status", pay)
+        def has_all_troubles():
+            pay()
+            status = json.loads(get(cluster, leader, "/v1/status", "operator"))
+            readers = sum(MARK in one["problem"] for one in status["readers"])
+            return (readers == 2 and MARK in get(cluster, ports[6], "/role", "operator")) or None
+
+        wait_for(has_all_troubles, "the stops of the readers and of the gateway")
         for version, machine in CANARIES.items():
             start(version, machine, "--standby")
         for version in CANARIES:

@@ -211,17 +211,20 @@ class Acceptor:
         try:
             for connection in list(self.connections.values()):
                 connection.pass_on()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_LEAVE_WITHIN_S):
-                    while self.link.may_speak and (self.connections or not self.publisher.is_idle("")):  # noqa: ASYNC110  # it is rare
-                        await asyncio.sleep(_LEAVE_LOOK_S)
+            await self._work_while(lambda: bool(self.connections))
             # The log must show who has left, so that the next gateway knows later reports to be unwritten.
             self.close_all("The gateway hands over.")
-            if self.link.may_speak:
-                self.duties.run()
+            await self._work_while(lambda: any(one.is_logged_on for one in self.state.sessions.values()))
             self.duties.check()
         finally:
             self.is_leaving = False
+
+    async def _work_while(self, is_busy: Callable[[], bool]) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_LEAVE_WITHIN_S):
+                while self.link.may_speak and (is_busy() or not self.publisher.is_idle("")):
+                    self.duties.run()
+                    await asyncio.sleep(_LEAVE_LOOK_S)
 
     def on_demote(self, reason: DemoteReason) -> None:
         """Keep the connections through an election, after which this gateway gets its role back."""

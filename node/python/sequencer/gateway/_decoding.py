@@ -9,7 +9,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer._records._bodies import NO_SERVICE
-from sequencer._text._quotes import describe_exception
+from sequencer._text._quotes import describe_exception, quoted
 from sequencer.client import Batch
 from sequencer.client.messages import decode_message, encode_message
 from sequencer.errors import FailedError, RejectedError
@@ -158,7 +158,7 @@ class Decoder:
     def _why(self, struct: type[msgspec.Struct], found: Input, error: RejectedError) -> str:
         name, version, own = struct.__qualname__, found[SCHEMA_VERSION], self.current[found[SCHEMA_ID]][0]
         if error.__cause__ is not None:
-            return f"{error.__cause__}. Give a new field a default, or raise the version and add an @upcast"
+            return f"{quoted(error.__cause__)}. Give a new field a default, or raise the version and add an @upcast"
         if version > own:
             return f"this gateway has version {own}. Deploy the newer class, with an @upcast for each earlier version"
         return f"this gateway has version {own}. Add `@upcast({name}, from_version={version})`"

@@ -252,7 +252,7 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
                 return Decoded(found, lost)
         # Enums raise a ValueError for an unknown member, and structs a TypeError for a missing field.
         except (msgspec.MsgspecError, NoFormError, ValueError, TypeError) as error:
-            why = str(error)
+            why = quoted(error)
     raise _misfit_error(why, codec.path(name), "" if own is None else name)
 
 

@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from sequencer._native import ServiceClock
+from sequencer._text._quotes import quoted
 from sequencer.state_machine._atomic import check_atomic, check_values
 from sequencer.state_machine._attributes import is_unfilled
 from sequencer.state_machine._codec._field_types import find_in_type
@@ -189,7 +190,8 @@ class RunningMachines:
                 decode(timer.payload)
             except msgspec.MsgspecError as error:
                 raise MisuseError(
-                    f"a pending timer {timer.name!r} has a payload of another type ({error}); keep the method for "
+                    f"a pending timer {timer.name!r} has a payload of another type ({quoted(error)}); "
+                    "keep the method for "
                     "these timers, and give the timers with the new payload another name",
                     path=self.classes[timer.machine].__qualname__,
                 ) from error

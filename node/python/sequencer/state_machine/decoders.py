@@ -6,6 +6,7 @@ import msgspec
 
 from sequencer._native import decode_inputs
 from sequencer._records._bodies import NO_SERVICE
+from sequencer._text._quotes import quoted
 from sequencer.errors import UndecodableError
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._routes import Decode, decoders_of
@@ -77,7 +78,7 @@ class Decoders:
         elif version not in known:
             why = f"this program has version {max(known)}. Add `@upcast({name}, from_version={version})`"
         elif isinstance(error, msgspec.MsgspecError):
-            why = f"{error}. Give a new field a default, or raise the version and add an @upcast"
+            why = f"{quoted(error)}. Give a new field a default, or raise the version and add an @upcast"
         else:
             why = f"its text or its upcaster has raised {type(error).__name__}"
         text = f"{name} of version {version} at position {item[AT]} cannot be decoded: {why}."

@@ -22,6 +22,7 @@ from typing import Any
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
 
+from sequencer._text._quotes import quoted
 from sequencer.state_machine._assignments import assigned_by
 from sequencer.state_machine._attribute_names import attribute_names
 from sequencer.state_machine._codec._containers import content_of, restored
@@ -239,10 +240,11 @@ class StateCodec:
             except (msgspec.MsgspecError, NoFormError) as error:
                 if unread is not None:
                     if not is_empty(one.data):
-                        unread[name] = str(error)
+                        unread[name] = quoted(error)
                     continue
                 raise MisuseError(
-                    f"the snapshot contains another type ({error}); keep the declared type, or define `snapshot` and "
+                    f"the snapshot contains another type ({quoted(error)}); "
+                    "keep the declared type, or define `snapshot` and "
                     "`restore`",
                     path=self.path(name),
                 ) from error
