@@ -128,7 +128,7 @@ def verify(
         list[str] | None,
         typer.Option(
             "--accept",
-            metavar="GAP",
+            metavar="NAME",
             help="FIX messages that are lost for good, as the error names them; may be repeated.",
         ),
     ] = None,
