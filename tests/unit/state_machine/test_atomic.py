@@ -127,7 +127,7 @@ def started(*machines):
 def whole_state(service):
     kernel = service._replicas.kernels[0]
     cursors = [table.rows.cursor for table in kernel._machines.tables().values()]
-    return kernel.state_parts(), kernel.attributes(), kernel._machines.save_timers(), cursors
+    return kernel.state_parts(), kernel.attributes(), kernel._machines.timers.save(has_rows=False), cursors
 
 
 def test_a_rejection_undoes_all_handlers_of_the_message():

@@ -98,7 +98,7 @@ def rehearse_in_process(observer: Kernel, queries: Sequence[Query], clock: Clock
     except HandoverError as error:
         return Rehearsed(export, problem=str(error))
     convert_s = clock() - began_s
-    found = Rehearsed(export, kernel, convert_s, kernel._draft_export(own).export.digest, lost=lost)
+    found = Rehearsed(export, kernel, convert_s, kernel._continued_digest(), lost=lost)
     try:
         returned = kernel.continue_here(LogVersion(before, own).number, epoch=None).kernel.attribute_facts()
     except HandoverError as error:

@@ -43,7 +43,8 @@ from sequencer.backup._store_race import first_answer, wait_for_any
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore
-from sequencer.state_machine._links import LoadedExport, Tables, is_with_tables, load_export
+from sequencer.state_machine._links import LoadedExport, is_with_tables, load_export
+from sequencer.state_machine._table_types import Tables
 from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import Position
 

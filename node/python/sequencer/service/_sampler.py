@@ -27,7 +27,7 @@ from sequencer.service._replica_view import ReplicaView
 from sequencer.service._settings import ServiceSettings, connect_replica
 from sequencer.service.machine_loader import handled_schemas
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.onlooker import collection_sizes, handler_names, table_bytes
+from sequencer.state_machine.onlooker import collection_sizes, handler_key, handler_names, table_bytes
 
 _LOG = logging.getLogger(__name__)
 _EVERY_S: Final = 1.0
@@ -75,14 +75,16 @@ class Sampler:
 
         def name(key: tuple[bool, int]) -> str:
             found = (
-                known.names.get(key)
+                known.names.get(handler_key(key))
                 or f"{getattr(machines[0], '__name__', '')}({'timer' if key[0] else 'schema'} {key[1]})"
             )
             return found[:TEXT_MAX]
 
-        figures = dict.fromkeys(known.names, (0, 0)) | {
-            key: (total_ns, count) for key, count, total_ns in totals
-        }
+        figures = dict.fromkeys(known.names, (0, 0))
+        for key, count, total_ns in totals:
+            own = handler_key(key) if handler_key(key) in known.names else key
+            before_ns, before = figures.get(own, (0, 0))
+            figures[own] = before_ns + total_ns, before + count
         costliest = sorted(figures.items(), key=lambda one: one[1], reverse=True)[:HANDLERS_MAX]
         self._probes, self._probes_s = self._probes + 1, self._probes_s + min(_probe(), _probe())
         memory_bytes = self._process.memory_bytes()

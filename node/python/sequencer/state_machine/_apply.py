@@ -41,6 +41,7 @@ from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine.engine_view import EngineView
 from sequencer.state_machine.inputs import AT, TIME_BYTES, BadInputPolicy, Input, Record
 from sequencer.state_machine.nondeterminism import instead_of
+from sequencer.state_machine.skips import skipped_timer
 from sequencer.state_machine.versions import LogVersion, Versions
 from sequencer.types import Position
 
@@ -93,6 +94,8 @@ class Applying(EngineView):
         else:
             self._acting = self._versions.first
             self._machines = self._versions.machines(self._acting)
+        self._skipped_timers = frozenset(map(skipped_timer, skips))
+        self._machines.timers.avoid(self._skipped_timers)
         self._runner = Runner(self._machines, has_guard=guard)
         self._has_guard = guard
         self._output_limits: tuple[int, frozenset[int]] = _native.PAYLOAD_BYTES_MAX, frozenset()
@@ -225,6 +228,9 @@ class Applying(EngineView):
         self._look()
         if stop is not None:
             self._stop(*stop)
+        timers = self._machines.timers
+        if len(timers.positions) >= timers.settles_at and self._is_exact:
+            timers.settle()
 
     def _change_version(self) -> bool:
         """Continue with the code of another version, if the next frame belongs to an epoch of it.
@@ -276,6 +282,7 @@ class Applying(EngineView):
         # fault: replica-without-the-old-code-answers-for-it/1
         self._acting, self._machines = number, machines
         self._pass_limits()
+        machines.timers.avoid(self._skipped_timers)
         self._runner = Runner(machines, has_guard=self._has_guard)
         if self._has_guard:
             _guard.install(machines.modules())
@@ -302,7 +309,9 @@ class Applying(EngineView):
         self._runner.watch()
         try:
             with collector_paused(), limited_decimals(self._is_exact):
-                hand_over(self._machines, machines, old=acting.version, new=after.version)
+                hand_over(
+                    self._machines, machines, old=acting.version, new=after.version, is_exact=self._is_exact
+                )
         except MisuseError as error:
             which = (
                 f"from_version={acting.version}"

@@ -21,8 +21,8 @@ from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine.versions import SEPARATE
 
 
-def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new: int) -> None:
-    """Continue the state of version `old` with the state machines of version `new`.
+def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new: int, is_exact: bool) -> None:
+    """Continue the state of version `old`, whose epoch may be exact, with the state machines of version `new`.
 
     Raises:
         MisuseError: The new version cannot continue this state.
@@ -42,11 +42,12 @@ def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new:
     after.install(machines, {name: random for name, (_, _, random) in sources.items()})
     since = before.tables_since or old
     after.tables_since = since if since < new and before.tables() and after.tables() else 0
-    timers, next_timer = before.save_timers()
-    names = [cls._spec.name for cls in before.classes]
+    since = before.exact_since or old
+    after.exact_since = since if since < new and is_exact else 0
+    saved, names = before.timers.save(has_rows=is_exact), before.names
     starting = {cls._spec.name for cls in after.classes if START in cls._spec.timers}
-    timers = [timer for timer in timers if timer.name != START or names[timer.machine] in starting]
-    after.load_timers(names, timers, next_timer)
+    timers = [timer for timer in saved.listed if timer.name != START or names[timer.machine] in starting]
+    after.load_timers(saved._replace(listed=timers), names)
     after.schedule_starts(names if new < old else before.started)
 
 

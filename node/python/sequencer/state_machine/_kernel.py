@@ -113,7 +113,7 @@ class Kernel(Switching):
 
     def first_due_ns(self, at_least_ns: int = 0) -> int | None:
         """Return the earliest due time of a pending timer from this time on; None without such a timer."""
-        return self._machines.clock.first_due_ns(at_least_ns)
+        return self._machines.timers.first_due_ns(at_least_ns)
 
     def check_state(self) -> None:
         """Check that the current state can be saved, and that timers are the same on every replica.
@@ -174,9 +174,9 @@ class Kernel(Switching):
         Raises:
             MisuseError: The method of a timer cannot decode its payload.
         """
-        self._machines.check_timers()
-        names = [cls._spec.name for cls in self._machines.classes]
-        return {one.number: f"{names[one.machine]}.{one.name}" for one in self._machines.save_timers()[0]}
+        saved, names = self._machines.timers.save(has_rows=False), self._machines.names
+        self._machines.check_timers(saved, names, names)
+        return {one.number: f"{names[one.machine]}.{one.name}" for one in saved.listed}
 
     def copy(self) -> Self:
         """Create another kernel with the same state.
@@ -211,7 +211,8 @@ class Kernel(Switching):
 
     def state_parts(self) -> dict[str, bytes]:
         """Return the encoded state machines, random numbers and timers, for `state_differences`."""
-        timers = {one.number: msgspec.structs.asdict(one) for one in self._machines.save_timers()[0]}
+        listed = self._machines.timers.save(has_rows=False).listed
+        timers = {one.number: msgspec.structs.asdict(one) for one in listed}
         parts, tables = {}, self._machines.tables()
         for saved in self._machines.save():
             attributes = msgspec.msgpack.decode(joined(saved.state), type=dict[str, msgspec.Raw])
@@ -314,8 +315,9 @@ class Kernel(Switching):
         with exact_decimals(self._is_exact):
             check_loadable(self._machines)
             running, kept = self._machines, self._machines.keep()
-        body = self._body(kept, running.message_versions, running.routes.messages)
-        return pack(body, table_entries(kept), is_continued=self.is_observer)
+        timers = running.timers.save(has_rows=self._is_exact)
+        body = self._body(kept, timers, running.message_versions, running.routes.messages)
+        return pack(body, table_entries(kept) + timers.entries(running.names), is_continued=self.is_observer)
 
     def _drop_state(self) -> None:
         """Free the state now, whoever still refers to this kernel. Only its outputs and numbers remain."""

@@ -2,7 +2,7 @@
 
 A link is an export whose tables have only the rows that were written or removed since its parent. It has all other
 state. It also has each table of the running version, even if a conversion for a lower one has replaced that, so that
-exports for all versions can share one chain.
+exports for all versions can share one chain. The tables of `_timers` are among them, but are no attributes.
 
 Invariant: a link has the digest of each whole table. So a reader gets exactly the rows of the exporter, or an error.
 """
@@ -21,16 +21,15 @@ from sequencer.state_machine import _guard
 from sequencer.state_machine._codec._outline import Place
 from sequencer.state_machine._codec._pieces import Piece
 from sequencer.state_machine._errors import DamagedSnapshotError
-from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._machine import StateMachine, check_methods
 from sequencer.state_machine._row_migrations import row_migrations
 from sequencer.state_machine._saved_tables import TableEntry
 from sequencer.state_machine._snapshot import ExactBody, has_tables, load_tables, pack, unpack
 from sequencer.state_machine._table_conversion import merged_outline, read_ahead, table_outline
-from sequencer.state_machine._table_types import KeptTable, TableType, tables_of
+from sequencer.state_machine._table_types import KeptTable, Tables, TableType, tables_of
+from sequencer.state_machine._timers import check_ahead, is_of_timers
 from sequencer.state_machine.exports import Export, Parent, read_export, write_export
 
-Tables: TypeAlias = Mapping[tuple[str, str], KeptTable]
-"""Tables by the names of state machine and attribute."""
 Outlines: TypeAlias = Mapping[tuple[TableType, bytes], tuple[Place, ...]]
 """Outlines of tables, by their type and the digest of their rows."""
 
@@ -97,11 +96,13 @@ class ExportDraft(NamedTuple):
         for (machine, name), table in self.running.items():
             entry = TableEntry(names.index(machine), name, table)
             if entry[:2] in attributes and _is_same(attributes[entry[:2]].table, table):
-                del attributes[entry[:2]]
+                entry = entry._replace(is_attribute=attributes.pop(entry[:2]).is_attribute)
             else:
                 entry = entry._replace(is_attribute=False)
             if parent is not None:
-                changes = table._replace(rows=table.rows.changes_since(before[machine, name].rows))
+                # Timers have tables only while there are many.
+                known = before[machine, name].rows if (machine, name) in before else Rows()
+                changes = table._replace(rows=table.rows.changes_since(known))
                 entry = entry._replace(whole=table.summary, is_outlined=outlines_all)
                 found = _outlined(
                     entry if outlines_all else entry._replace(table=changes), {}, pause
@@ -163,9 +164,14 @@ class LoadedExport(Export, frozen=True, kw_only=True):
         """Size of the attributes that are no tables."""
         return sum(len(one) for one in (*(it.state for it in self.body.machines), *self.body.exact))
 
+    @property
+    def own_tables(self) -> list[TableEntry]:
+        """Its tables, without those that only continue the chain."""
+        return [one for one in self.tables if one.is_attribute or is_of_timers(one.name)]
+
     def complete(self) -> bytes:
         """Encode it as an export that needs no other."""
-        tables = [one._replace(is_running=True) for one in self.tables if one.is_attribute]
+        tables = [one._replace(is_running=True) for one in self.own_tables]
         return b"".join(EncodedExport(self.header, self.body, tables, None))
 
     def read_ahead(self, classes: Sequence[type[StateMachine]], before: Tables) -> "LoadedExport":
@@ -181,15 +187,19 @@ class LoadedExport(Export, frozen=True, kw_only=True):
             for cls in classes
             for name, it in row_migrations(cls, version).items()
         }
+        owners = {cls._spec.name: cls for cls in classes}
         for index, one in enumerate(tables):
             key = self.body.machines[one.machine].name, one.name
-            if one.is_running and key in targets:
-                # The rehearsal names a row that does not fit, unless a migration takes care of it.
-                with (
-                    suppress(Exception, _guard.LeakError),
-                    _guard.watching(),
-                    limited_decimals(self.body.is_exact),
-                ):
+            # The rehearsal names a row that does not fit, unless a migration takes care of it.
+            with (
+                suppress(Exception, _guard.LeakError),
+                _guard.watching(),
+                limited_decimals(self.body.is_exact),
+            ):
+                if is_of_timers(one.name) and key[0] in owners:
+                    payloads = check_methods(owners[key[0]])
+                    tables[index] = one._replace(table=check_ahead(key, one.table, payloads, before))
+                elif one.is_running and key in targets:
                     reading = read_ahead(one.table, targets[key], before.get(key), functions.get(key))
                     tables[index] = one._replace(table=one.table._replace(reading=reading))
         return replace(self, tables=tables)

@@ -7,7 +7,7 @@ The evidence is the snapshot itself. It has each attribute as the digest covers 
 state is encoded again and compared, which works for the snapshots of all releases.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
 import msgspec
@@ -22,9 +22,10 @@ from sequencer.state_machine._codec._round_trip import Fields, Items, shapes_in
 from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._errors import MisuseError, UnfitSnapshotError, UnkeptStateError
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._running_machines import RunningMachines, timers_name
+from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine._snapshot import ExactBody, kept_machines, load_tables
 from sequencer.state_machine._table_conversion import table_changes
+from sequencer.state_machine._timers import SavedTimers, timers_name
 from sequencer.state_machine.versions import LogVersion
 
 _DECLARE = "If the code still sets this attribute, declare it in the class."
@@ -71,21 +72,23 @@ def _load(running: RunningMachines, body: ExactBody) -> Iterator[Change]:
     """Load the state, and yield what has changed on the way. The state is loaded once all changes are taken."""
     own, names = [cls._spec.name for cls in running.classes], [one.name for one in body.machines]
     yield from (Change(name, Kind.LOST) for name in names if name not in own)
-    forms = {one.name: one.attributes for one in kept_machines(body, load_tables(body))}
+    tables = load_tables(body)
+    forms = {one.name: one.attributes for one in kept_machines(body, tables)}
     saved = {name: split_attributes(form)[0] for name, form in forms.items()}
     machines = []
     for name, codec in zip(own, running.codecs, strict=True):
         yield from (Change(codec.path(one), Kind.LOST) for one in _foreign(codec, saved.get(name, ())))
         machines.append(_decode(codec, forms[name]) if name in forms else codec.cls())
     running.install(machines, {one.name: one.random for one in body.machines})
-    running.tables_since = body.tables_since
-    running.load_timers(names, body.timers, body.next_timer)
-    running.check_versions(body.versions)
+    running.tables_since, running.exact_since = body.tables_since, body.exact_since
+    timers = SavedTimers.of(body, tables)
+    running.load_timers(timers, names)
+    running.check_versions(body.versions, (timers_name(names[it.machine], it.name) for it in timers.listed))
     for name, codec, machine in zip(own, running.codecs, machines, strict=True):
         yield from (
             _machine_changes(codec, machine, saved[name]) if name in saved else [Change(name, Kind.ADDED)]
         )
-    yield from _timer_changes(running, body)
+    yield from _timer_changes(running, timers, names)
     yield from (Change(name, Kind.MOVED) for name, other in zip(own, names, strict=False) if name != other)
 
 
@@ -153,11 +156,16 @@ def _exact_changes(
         yield Change("", Kind.MOVED)
 
 
-def _timer_changes(running: RunningMachines, body: ExactBody) -> Iterator[Change]:
+def _timer_changes(running: RunningMachines, timers: SavedTimers, names: Sequence[str]) -> Iterator[Change]:
     """Yield the fields that the methods of pending timers would not get. The payloads themselves stay as they are."""
     indexes = {cls._spec.name: index for index, cls in enumerate(running.classes)}
-    for machine, name, payload in dict.fromkeys((one.machine, one.name, one.payload) for one in body.timers):
-        owner = body.machines[machine].name
+    payloads = (
+        (owner, one.name, payload)
+        for one in timers.listed
+        for owner in (names[one.machine],)
+        for payload in timers.unchecked(owner, one, running.payloads[indexes[owner]][one.name])
+    )
+    for owner, name, payload in dict.fromkeys(payloads):
         declared = running.payloads[indexes[owner]][name]
         try:
             again = msgspec.msgpack.encode(running.routes.timers[indexes[owner], name][1](payload))

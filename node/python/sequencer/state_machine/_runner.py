@@ -13,7 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from sequencer._decimals import describe_unfit_amount
-from sequencer._native import FlatCodec
+from sequencer._native import FlatCodec, set_exact
 from sequencer._records._rules import Rules
 from sequencer._system._interruptions import is_interruption
 from sequencer.state_machine import _guard
@@ -29,6 +29,7 @@ from sequencer.state_machine._routes import Call, Decode, Method, Route
 from sequencer.state_machine._running_context import RunningContext, encode
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine._snapshot import KeptMachine, hash_of, machines_array
+from sequencer.state_machine._timers import ANCHOR
 from sequencer.state_machine.inputs import Record
 from sequencer.state_machine.messages import schema_of
 from sequencer.state_machine.notices import FAILED, FailureNotice
@@ -41,6 +42,8 @@ NativeRoute: TypeAlias = tuple[int, int, Decode, FlatCodec | None, list[Call], l
 """Schema id, version, decoder, flat codec, validators, handlers and keys."""
 TimerRoute: TypeAlias = tuple[int, Call, Callable[[bytes], object]]
 """Kind of the timer, its method, and the decoder of its payload."""
+Kept: TypeAlias = tuple[list[KeptMachine], Callable[[], None]]
+"""Saved state machines, and the function that restores the rows of their timers."""
 
 
 class Runner:
@@ -75,12 +78,14 @@ class Runner:
         self._logged: set[tuple[str, type]] = set()
 
     def routes(self) -> tuple[list[NativeRoute], list[NativeRoute], list[TimerRoute]]:
-        """Return the methods for messages, queries and timers."""
-        routes = self._machines.routes
-        timers = [
-            (self._machines.timer_kind(index, name), call, decode)
-            for (index, name), (call, decode) in routes.timers.items()
-        ]
+        """Return the methods for messages, queries and timers. The engine also asks once it has restored its timers."""
+        routes, pending = self._machines.routes, self._machines.timers
+        pending.resume()
+        timers: list[TimerRoute] = []
+        for (index, name), ((context, method), decode) in routes.timers.items():
+            kind = self._machines.timer_kind(index, name)
+            timers.append((kind, (context, method), decode))
+            timers.append((kind | ANCHOR, (context, pending.anchor_method(kind, method, decode)), bytes))
         return _native_routes(routes.messages), _native_routes(routes.queries), timers
 
     def older(self, schema_id: int, version: int) -> Decode | None:
@@ -209,21 +214,23 @@ class Runner:
 
     # State.
 
-    def keep(self) -> list[KeptMachine]:
+    def keep(self) -> Kept:
         """Save the state before an input that the log skips if it fails.
 
         The guard applies its old rules to this input.
         """
-        kept = self._machines.keep(is_checked=False)
+        kept = self._machines.keep(is_checked=False), self._machines.timers.keep()
         if self._has_guard:
             _guard.watch(None)
         return kept
 
-    def put_back(self, kept: list[KeptMachine] | None) -> None:
+    def put_back(self, kept: Kept | None) -> None:
         """Finish the attempt at such an input; restore the state if it has failed."""
         try:
             if kept is not None:
-                self._machines.restore(kept)
+                machines, restore_timers = kept
+                self._machines.restore(machines)
+                restore_timers()
         finally:
             self.watch()
 
@@ -232,7 +239,9 @@ class Runner:
     ) -> int:
         """Compute the digest of state, timers, random numbers, the current epoch and pending outputs."""
         machines = self._machines
-        timers, next_timer = machines.save_timers()
+        # The engine has given this thread the decimals of that epoch.
+        set_exact(is_exact := set_exact(False))
+        timers, next_timer, *_ = machines.timers.save(has_rows=is_exact)
         cursors = [table.rows.cursor for table in machines.tables().values()]
         whole = Array(
             (machines_array(machines.save()), timers, next_timer, epoch, last_output, waiting, *cursors)

@@ -1,6 +1,6 @@
 """Context that running state machines pass to their handlers.
 
-Its native base class has the parts that handlers use for every message: position, time, `emit` and `cancel`.
+Its native base class has the parts that handlers use for every message: position, time and `emit`.
 """
 
 from collections.abc import Callable, Mapping
@@ -13,11 +13,13 @@ from msgspec.msgpack import Decoder, Encoder
 from sequencer._decimals import describe_long_decimal
 from sequencer._native import PAYLOAD_BYTES_MAX, FlatCodec, MachineContext, ServiceClock
 from sequencer._problems import Problem, Step
+from sequencer._records._rules import Rules
 from sequencer.state_machine._context import Source
 from sequencer.state_machine._errors import MisuseError, OutputRefused
 from sequencer.state_machine._flat import flat_codec
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._random import Random
+from sequencer.state_machine._timers import PendingTimers
 from sequencer.state_machine.log_time import to_datetime, to_ns
 from sequencer.state_machine.messages import check_fields, schema_of
 from sequencer.state_machine.notices import Content, Reply, ReplyState
@@ -28,6 +30,8 @@ M = TypeVar("M", bound=StateMachine)
 _IDS_PER_INPUT = 1024
 _NEVER_NS = 2**63 - 1
 """In the year 2262. No frame has this time."""
+_EXACT = int(Rules.EXACT)
+_cancel_queued = MachineContext.cancel
 
 encode = Encoder().encode
 """Encodes payloads."""
@@ -36,8 +40,9 @@ encode = Encoder().encode
 class Shared:
     """Data that the contexts of one service share."""
 
-    __slots__ = ("bytes_max", "clock", "machines", "schemas")
+    __slots__ = ("bytes_max", "clock", "machines", "schemas", "timers")
     clock: ServiceClock
+    timers: PendingTimers
 
     def __init__(self) -> None:
         self.schemas: dict[type[msgspec.Struct], tuple[int, int]] = {}
@@ -71,7 +76,7 @@ def _too_large(what: str, size: int, size_max: int) -> OutputRefused:
 class RunningContext(MachineContext):
     """Context of one state machine; `Context` documents the methods."""
 
-    __slots__ = ("_names", "_path", "_payloads", "_shared", "random")
+    __slots__ = ("_index", "_names", "_path", "_payloads", "_shared", "random")
 
     def __new__(
         cls, _path: str, index: int, _payloads: object, _shared: Shared, clock: ServiceClock, _: Random
@@ -81,12 +86,13 @@ class RunningContext(MachineContext):
     def __init__(
         self,
         path: str,
-        _index: int,
+        index: int,
         payloads: Mapping[str, Any],
         shared: Shared,
         clock: ServiceClock,
         random: Random,
     ) -> None:
+        self._index = index
         self._path = path
         self._payloads = payloads
         self._names = {name: number for number, name in enumerate(payloads)}
@@ -191,9 +197,22 @@ class RunningContext(MachineContext):
                 )
             at = to_ns(at)
         wished: object = at
+        if not isinstance(wished, int) or not 0 <= at <= _NEVER_NS:
+            at = self._bounded(at)
+        number = self._schedule(self._names[name], at, encode(payload))
+        if self._rules >= _EXACT:
+            self._shared.timers.positions[number] = self.position
+        return number
+
+    def _bounded(self, at: int) -> int:
+        """Return the due time for an unusual `at`."""
+        wished: object = at
         if isinstance(wished, int) and self._is_strict:
             # fault: far-timer-halts
             at = min(at, _NEVER_NS)
         if not isinstance(wished, int) or at >= 2**63:
             raise MisuseError(f"`at` must be an int in ns, below 2**63, not {at!r}", path=self._path)
-        return self._schedule(self._names[name], max(at, 0), encode(payload))
+        return max(at, 0)
+
+    def cancel(self, timer: int) -> bool:
+        return _cancel_queued(self, timer) or self._shared.timers.cancel_row(self._index, int(timer))

@@ -1,7 +1,7 @@
 """Running state machines of a service with their contexts, timers and routes; created, saved and restored together."""
 
 import sys
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from types import ModuleType
@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from sequencer._native import ServiceClock
+from sequencer._records._rules import Rules
 from sequencer._text._quotes import quoted
 from sequencer.state_machine._atomic import check_atomic, check_values
 from sequencer.state_machine._attributes import is_unfilled
@@ -23,20 +24,14 @@ from sequencer.state_machine._random import Random
 from sequencer.state_machine._routes import check_machines, make_routes
 from sequencer.state_machine._row_migrations import all_row_migrations
 from sequencer.state_machine._running_context import RunningContext, Shared
-from sequencer.state_machine._snapshot import KeptMachine, SavedMachine, SavedTimer
+from sequencer.state_machine._snapshot import KeptMachine, SavedMachine
 from sequencer.state_machine._table_types import KeptTable
+from sequencer.state_machine._timers import PendingTimers, SavedTimers, timer_kind, timers_name
 from sequencer.state_machine.instances import is_smaller
 
 M = TypeVar("M", bound=StateMachine)
 _SMALL = 2000
 """Number of values that are encoded within a few milliseconds."""
-_NAME_BITS = 16
-"""Number of low bits in a timer's kind that encode its name; the other bits are the index of its state machine."""
-
-
-def timers_name(machine: str, timer: str) -> str:
-    """Return the name under which the pending timers of one method stand among the attributes."""
-    return f"{machine}.timers({timer})"
 
 
 class RunningMachines:
@@ -57,8 +52,15 @@ class RunningMachines:
             all_row_migrations(cls)
         self.tables_since = 0
         """Lowest earlier version that has had this state with tables; 0 for none. Lower ones may not read any."""
+        self.exact_since = 0
+        """Lowest earlier version that has had this state in an exact epoch; 0 for none. See `live_state`."""
+        self.got_timer_rows = False
+        """Whether the state has come from another version with its timers in the form of an exact epoch."""
+        self.names = [cls._spec.name for cls in self.classes]
         self.shared = Shared()
         self.clock = ServiceClock()
+        self.timers = PendingTimers(self.clock, dict(zip(self.names, self.payloads, strict=True)))
+        self.shared.timers = self.timers
         self.install([cls() for cls in self.classes], {})
         for machine, codec in zip(self.machines, self.codecs, strict=True):
             codec.learn(machine)
@@ -88,6 +90,7 @@ class RunningMachines:
         machines, self.machines = self.machines, []
         for machine in machines:
             vars(machine).clear()
+        self.load_timers(SavedTimers([], 1, {}, {}), [])
 
     @property
     def started(self) -> tuple[str, ...]:
@@ -148,16 +151,22 @@ class RunningMachines:
             for name, declared in sorted(codec.tables.items())
         }
 
-    def is_mostly_tables(self) -> bool:
+    def is_mostly_tables(self, *, lists_timers: bool = False) -> bool:
         """Return whether there are tables, and the rest of the state is so small that it is encoded at once."""
-        if not any(codec.tables for codec in self.codecs) or any(codec.has_hooks for codec in self.codecs):
+        # The engine may be the caller, so only a context can name the rules.
+        has_timer_rows = not lists_timers and self.contexts[0]._rules >= Rules.EXACT
+        if has_timer_rows:
+            self.timers.settle()
+        listed = self.clock.count_timers() + (0 if has_timer_rows else self.timers.row_count)
+        has_tables = any(codec.tables for codec in self.codecs) or (has_timer_rows and self.timers.row_count)
+        if not has_tables or any(codec.has_hooks for codec in self.codecs):
             return False
         values = (
             it
             for one, codec in zip(self.machines, self.codecs, strict=True)
             for it in codec.values(one).values()
         )
-        return is_smaller(values, _SMALL - self.clock.count_timers())
+        return is_smaller(values, _SMALL - listed)
 
     def check(self) -> None:
         """Check that the current state can be saved, and that timers are the same on every replica.
@@ -178,22 +187,23 @@ class RunningMachines:
                     )
 
     # fault: timer-payloads-are-not-decoded
-    def check_timers(self) -> None:
-        """Check that the method of each pending timer can decode its payload.
+    def check_timers(self, saved: SavedTimers, names: Sequence[str], successors: Sequence[str]) -> None:
+        """Check that the method of each of these timers can decode its payload; the names are as for `load_timers`.
 
         Raises:
             MisuseError: One of them cannot.
         """
-        for timer in self.save_timers()[0]:
-            _, decode = self.routes.timers[timer.machine, timer.name]
+        for timer in saved.listed:
+            index = self.names.index(successors[timer.machine])
+            _, decode = self.routes.timers[index, timer.name]
             try:
-                decode(timer.payload)
+                for payload in saved.unchecked(names[timer.machine], timer, self.payloads[index][timer.name]):
+                    decode(payload)
             except msgspec.MsgspecError as error:
                 raise MisuseError(
                     f"a pending timer {timer.name!r} has a payload of another type ({quoted(error)}); "
-                    "keep the method for "
-                    "these timers, and give the timers with the new payload another name",
-                    path=self.classes[timer.machine].__qualname__,
+                    "keep the method for these timers, and give the timers with the new payload another name",
+                    path=self.classes[index].__qualname__,
                 ) from error
 
     @cached_property
@@ -205,10 +215,13 @@ class RunningMachines:
             shapes |= {timers_name(cls._spec.name, name): shape_of(it) for name, it in payloads.items()}
         return {name: found for name in sorted(shapes) if (found := message_versions(shapes[name]))}
 
-    def check_versions(self, saved: Mapping[str, Mapping[int, int]]) -> None:
+    def check_versions(self, saved: Mapping[str, Mapping[int, int]], timers: Iterable[str]) -> None:
         """Check a restored state against the `message_versions` of the code that has saved it.
 
         Invariant: no message of one version is read as another one, which may have equal fields in other units.
+
+        Args:
+            timers: `timers_name` of each pending timer.
 
         Raises:
             MisuseError: An attribute or a pending timer may hold such a message.
@@ -217,30 +230,17 @@ class RunningMachines:
         reasons = {
             name: why for name, it in saved.items() if (why := compare_versions(it, own.get(name, {})))
         }
-        if reasons and (held := sorted(reasons.keys() & set(self._filled()))):
+        if reasons and (held := sorted(reasons.keys() & {*self._filled(), *timers})):
             raise MisuseError(f"the snapshot does not fit this code: {reasons[held[0]]}", path=held[0])
 
     def _filled(self) -> Iterator[str]:
         for machine, codec in zip(self.machines, self.codecs, strict=True):
             values = codec.values(machine).items()
             yield from (f"{machine._spec.name}.{name}" for name, it in values if not is_unfilled(it))
-        for timer in self.save_timers()[0]:
-            yield timers_name(self.classes[timer.machine]._spec.name, timer.name)
 
     def timer_kind(self, index: int, name: str) -> int:
         """Return the number by which the engine knows a timer name of a state machine."""
-        return index << _NAME_BITS | list(self.payloads[index]).index(name)
-
-    def save_timers(self) -> tuple[list[SavedTimer], int]:
-        """Return all timers, ordered by number, and the number of the next one."""
-        timers, next_timer = self.clock.timers()
-        names = [list(payloads) for payloads in self.payloads]
-        saved = [
-            SavedTimer(number, due_ns, index, names[index][kind & (1 << _NAME_BITS) - 1], payload)
-            for number, due_ns, kind, payload in timers
-            for index in (kind >> _NAME_BITS,)
-        ]
-        return saved, next_timer
+        return timer_kind(index, self.payloads[index], name)
 
     def restore(self, kept: Sequence[KeptMachine]) -> None:
         """Replace the running state machines by saved ones; those without saved state start from `__init__`.
@@ -255,27 +255,6 @@ class RunningMachines:
         ]
         self.install(machines, {machine.name: machine.random for machine in kept})
 
-    def load_timers(self, names: Sequence[str], timers: Sequence[SavedTimer], next_timer: int) -> None:
-        """Replace all timers by saved ones.
-
-        Args:
-            names: Names of the state machines in the snapshot, by index.
-
-        Raises:
-            MisuseError: No method is marked for one of the timers.
-        """
-        indexes = {cls._spec.name: index for index, cls in enumerate(self.classes)}
-        found = []
-        for timer in timers:
-            index = indexes.get(names[timer.machine])
-            if index is None:
-                # This version does not have the state machine.
-                continue
-            if timer.name not in self.payloads[index]:
-                raise MisuseError(
-                    f"the snapshot contains a timer {timer.name!r}, but no method is marked for it; keep the method "
-                    "until the last of these timers has run",
-                    path=self.classes[index].__qualname__,
-                )
-            found.append((timer.number, timer.due_ns, self.timer_kind(index, timer.name), timer.payload))
-        self.clock.load(found, next_timer)
+    def load_timers(self, saved: SavedTimers, names: Sequence[str], successors: Sequence[str] = ()) -> None:
+        """Replace all timers by saved ones; see `PendingTimers.load`. By default each name continues itself."""
+        self.timers.load(saved, names, successors or names, [cls.__qualname__ for cls in self.classes])

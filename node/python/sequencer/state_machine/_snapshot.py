@@ -62,7 +62,7 @@ class KeptMachine(NamedTuple):
 
 
 class SavedTimer(msgspec.Struct, frozen=True, array_like=True):
-    """Saved timer; `machine` is an index into the state machines of the snapshot."""
+    """Saved timer; `machine` is an index into the state machines of the snapshot. `_timers` explains the number 0."""
 
     number: int
     due_ns: int
@@ -144,6 +144,10 @@ class ExactBody(Body, frozen=True, array_like=True):
     tables: list[SavedTable] = msgspec.field(default_factory=list)
     tables_since: int = 0
     """See `RunningMachines`."""
+    exact_since: int = 0
+    """See `RunningMachines`; 0 unless the epoch is exact."""
+    timer_positions: list[int] = msgspec.field(default_factory=list)
+    """For each of `timers`, the position of the input that has set it, or 0; empty if none is known."""
 
 
 _DECODER = Decoder(ExactBody)
@@ -179,12 +183,14 @@ def pack(
         StorageError: From the result, if the rows of a table do not match their digest.
     """
     if tables:
-        layout, omitted = _FORMAT_TABLES_CONTINUED if is_continued else _FORMAT_TABLES, 0
+        layout, omitted = _FORMAT_TABLES_CONTINUED if is_continued else _FORMAT_TABLES, 2
     else:
         layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
         omitted = (
-            2 if body.handled else 3 if body.next_id else 4 if body.versions else 5 + (layout == _FORMAT)
+            4 if body.handled else 5 if body.next_id else 6 if body.versions else 7 + (layout == _FORMAT)
         )
+    if body.exact_since or body.timer_positions:
+        omitted = 0
     epochs = [
         one if one.later_rules else msgspec.structs.astuple(one)[: -1 if one.is_strict else -2]
         for one in body.epochs

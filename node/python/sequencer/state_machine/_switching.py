@@ -13,10 +13,12 @@ from sequencer.state_machine._apply import Applying
 from sequencer.state_machine._attributes import live_attributes
 from sequencer.state_machine._collector import collector_paused
 from sequencer.state_machine._errors import missing_code_error
-from sequencer.state_machine._links import ExportDraft, LoadedExport, Outlines, Tables, load_export
+from sequencer.state_machine._links import ExportDraft, LoadedExport, Outlines, load_export
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._row_migrations import Lowered, row_migrations
 from sequencer.state_machine._snapshot import ExactBody, KeptMachine, SavedEpoch, table_entries, with_machines
+from sequencer.state_machine._table_types import Tables
+from sequencer.state_machine._timers import SavedTimers
 from sequencer.state_machine._transfer import (
     continue_state,
     converted_digest,
@@ -82,7 +84,7 @@ class Switching(Applying):
         return marks.count(("from_version", self.continued_version())) if marks else 0
 
     def attribute_facts(self) -> dict[str, AttributeFacts]:
-        """Describe the attributes and the pending timers as `Export.attributes` does.
+        """Describe the attributes and the pending timers as `Export.attributes` does in the export that it continues.
 
         Raises:
             MisuseError: A part of the state cannot be saved.
@@ -92,7 +94,8 @@ class Switching(Applying):
             for machine, codec in zip(self._machines.machines, self._machines.codecs, strict=True)
             for name, live in live_attributes(codec, machine).items()
         }
-        return {**facts, **timer_facts(self._machines)}
+        timers = self._machines.timers.save(has_rows=self._machines.got_timer_rows)
+        return {**facts, **timer_facts(self._machines, timers)}
 
     def export(
         self, for_version: int, queries: Iterable[Query] = (), *, former: Sequence[type[StateMachine]] = ()
@@ -116,11 +119,28 @@ class Switching(Applying):
         """Return what `export` gives, without the state. It reads no table that was converted ahead."""
         return self._draft_export(for_version).describe(self._outlines)
 
+    def _continued_digest(self) -> int:
+        """Return the digest that `continue_from` gives for the state that this kernel has just continued."""
+        running, version = self._machines, self.acting.version
+        with exact_decimals(self._is_exact):
+            state = live_state(running, version, version, is_exact=running.got_timer_rows, is_encoded=True)
+        return digest_of(encode_state(state)[1], {it.name: it.random for it in state.machines}, state.timers)
+
     def _chained_tables(self, for_version: int) -> Tables:
         """Return clones of the unconverted tables, if an export for a version has any, and the state is sound."""
         running, version = self._machines, self.acting.version
         has_tables = for_version >= version or reads_tables(running.tables_since, for_version)
-        return running.tables() if has_tables and self.stopped is None else {}
+        has_tables |= self._reads_timer_rows(for_version) and not running.tables()
+        return self._running_tables() if has_tables and self.stopped is None else {}
+
+    def _running_tables(self) -> Tables:
+        """Return clones of the tables of the state machines, and of their timers."""
+        timers = self._machines.timers.save(has_rows=True).tables if self._is_exact else {}
+        return {**self._machines.tables(), **timers}
+
+    def _reads_timer_rows(self, version: int) -> bool:
+        """Return whether a version gets the timers in the form of an exact epoch."""
+        return self._is_exact and reads_tables(self._machines.exact_since or self.acting.version, version)
 
     def _row_versions(self) -> set[int]:
         """Return the lower versions for which functions convert the rows of a table."""
@@ -132,7 +152,7 @@ class Switching(Applying):
 
         It takes and updates earlier results, returns all tables of that version's export, and raises `HandoverError`.
         """
-        version, position, tables = self.acting.version, self.position, self._machines.tables()
+        version, position, tables = self.acting.version, self.position, dict(self._running_tables())
         # Another thread has a context of its own, without the rounding and the traps that the code has set.
         is_exact, decimals = self._is_exact, decimal.getcontext().copy()
         classes = self._machines.classes if for_version < version else ()
@@ -159,7 +179,9 @@ class Switching(Applying):
         migrations = (version for cls in self._machines.classes for _, version in cls._spec.migrations)
         is_migrated = for_version < self.acting.version and for_version in migrations
         return (
-            bool(self._chained_tables(for_version)) and not is_migrated and self._machines.is_mostly_tables()
+            bool(self._chained_tables(for_version))
+            and not is_migrated
+            and self._machines.is_mostly_tables(lists_timers=not self._reads_timer_rows(for_version))
         )
 
     def _draft_export(
@@ -177,7 +199,7 @@ class Switching(Applying):
         running, version = self._machines, self.acting.version
         is_exact = self._is_exact
         with exact_decimals(is_exact):
-            state = live_state(running, version, is_encoded=True)
+            state = live_state(running, version, for_version, is_exact=is_exact, is_encoded=True)
         if for_version < version:
             with (
                 converting(version, for_version, self.position, has_guard=self._has_guard, is_exact=is_exact),
@@ -194,11 +216,9 @@ class Switching(Applying):
             epoch=self.epoch,
             position=self.position,
             k=self.k,
-            digest=digest_of(
-                facts, {it.name: it.random for it in state.machines}, state.timers, state.next_timer
-            ),
-            attributes={**facts, **timer_facts(running)},
-            timer_due_ns=min((max(timer.due_ns, 1) for timer in state.timers), default=0),
+            digest=digest_of(facts, {it.name: it.random for it in state.machines}, state.timers),
+            attributes={**facts, **timer_facts(running, state.timers)},
+            timer_due_ns=min((max(timer.due_ns, 1) for timer in state.timers.listed), default=0),
             dropped=tuple(state.lost),
             former_names={
                 it.name: it.former_name for it in state.machines if it.former_name not in ("", it.name)
@@ -207,11 +227,10 @@ class Switching(Applying):
             schemas={schema_id: route.version for schema_id, route in running.routes.messages.items()},
             queries=sample_queries(self.answer, queries),
         )
-        body = self._body(kept, {}, running.routes.messages)
+        body = self._body(kept, state.timers, {}, running.routes.messages)
         lower = self._row_lowering(for_version)
-        return ExportDraft(
-            export, body, table_entries(kept), running.tables() if lower is None else lower(known)
-        )
+        tables = table_entries(kept) + state.timers.entries([one.name for one in kept])
+        return ExportDraft(export, body, tables, self._running_tables() if lower is None else lower(known))
 
     @classmethod
     def continue_from(
@@ -282,7 +301,7 @@ class Switching(Applying):
             converting(old, new, self.position, has_guard=self._has_guard, is_exact=self._is_exact),
             collector_paused(),
         ):
-            state = live_state(self._machines, old, is_encoded=False)
+            state = live_state(self._machines, old, new, is_exact=self._is_exact, is_encoded=False)
             if new < old:
                 state = lower_state(state, self._machines, new, kernel._machines.classes, {})
             _, lost = continue_state(state, kernel._machines, new, self._machines.classes)
@@ -341,11 +360,15 @@ class Switching(Applying):
         self._start()
 
     def _body(
-        self, kept: Sequence[KeptMachine], versions: dict[str, dict[int, int]], handled: Collection[int]
+        self,
+        kept: Sequence[KeptMachine],
+        timers: SavedTimers,
+        versions: dict[str, dict[int, int]],
+        handled: Collection[int],
     ) -> ExactBody:
         """Return a snapshot at `position` with these state machines; `ExactBody` describes the other arguments."""
         position, time_ns, mark, index, epochs, reported = self._native.place()
-        timers, next_timer = self._machines.save_timers()
+        positions = [timers.positions.get(one.number, 0) for one in timers.listed]
         saved_epochs = list(map(SavedEpoch.of, epochs))
         body = ExactBody(
             service=self.service,
@@ -353,8 +376,8 @@ class Switching(Applying):
             position=position,
             time_ns=time_ns,
             machines=[],
-            timers=timers,
-            next_timer=next_timer,
+            timers=timers.listed,
+            next_timer=timers.next_number,
             epochs=saved_epochs,
             epoch_index=index,
             mark=mark,
@@ -363,5 +386,7 @@ class Switching(Applying):
             next_id=self._native.next_id(),
             handled=sorted(handled) if any(one.is_strict for one in saved_epochs) else [],
             tables_since=self._machines.tables_since,
+            exact_since=self._machines.exact_since if self._is_exact else 0,
+            timer_positions=positions if any(positions) else [],
         )
         return with_machines(body, kept)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 from itertools import chain, islice
-from typing import Annotated, Any, Final, NamedTuple, get_args, get_origin
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias, get_args, get_origin
 from uuid import UUID
 from weakref import WeakKeyDictionary
 
@@ -75,6 +75,7 @@ class KeptTable(NamedTuple):
         own: Its type, if it comes from a state machine of this process.
         outline: That of its rows, if it comes from an export.
         changes: The changes in the links that have led to it from a table of an earlier export; None without one.
+        decoded_as: For a table of timers, a type that has decoded all payloads ahead of a switch.
     """
 
     rows: Rows
@@ -84,6 +85,7 @@ class KeptTable(NamedTuple):
     outline: tuple[Place, ...] = ()
     reading: Reading | None = None
     changes: tuple[Rows, ...] | None = None
+    decoded_as: object = None
 
     def copy(self) -> "KeptTable":
         """Return it with other objects for its rows, so that links can be applied to these."""
@@ -102,6 +104,18 @@ class KeptTable(NamedTuple):
     def summary(self) -> bytes:
         """What stands for the rows among the attributes, and so in digests."""
         return encode({"rows": len(self.rows), "digest": self.rows.digest} if self.rows else {})
+
+
+Tables: TypeAlias = Mapping[tuple[str, str], KeptTable]
+"""Tables by the names of state machine and attribute."""
+
+
+def signature_of(shape: Shape, rows: RowCodec) -> int:
+    """Return the hash of a type. One with an equal hash reads all its values unchanged; 0 if only reading can tell."""
+    if has_post_init(shape):
+        return 0
+    text = f"{describe(shape)} {rows.rules()}"
+    return int.from_bytes(hashlib.blake2b(text.encode(), digest_size=8).digest())
 
 
 class TableType:
@@ -139,11 +153,8 @@ class TableType:
 
     @cached_property
     def signature(self) -> int:
-        """Hash of the type. One with an equal hash reads all rows of this one unchanged; 0 if only reading can tell."""
-        if has_post_init(self.shape):
-            return 0
-        text = f"{self.description} {self.rows.rules()}"
-        return int.from_bytes(hashlib.blake2b(text.encode(), digest_size=8).digest())
+        """See `signature_of`."""
+        return signature_of(self.shape, self.rows)
 
     def make(self, rows: Rows | None = None) -> Any:  # noqa: ANN401  # a table of either class
         """Create a table with rows that are of this type."""

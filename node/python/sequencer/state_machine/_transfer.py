@@ -35,8 +35,9 @@ from sequencer.state_machine._errors import HandoverError, MisuseError
 from sequencer.state_machine._links import LoadedExport
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._row_migrations import Lowered, RowMigration, row_migrations
-from sequencer.state_machine._running_machines import RunningMachines, timers_name
-from sequencer.state_machine._snapshot import KeptMachine, SavedTimer, kept_machines
+from sequencer.state_machine._running_machines import RunningMachines
+from sequencer.state_machine._snapshot import KeptMachine, kept_machines
+from sequencer.state_machine._timers import SavedTimers, is_of_timers, timers_name
 from sequencer.state_machine.exports import (
     AttributeFacts,
     ExportedAttribute,
@@ -54,22 +55,26 @@ class ServiceState(NamedTuple):
 
     version: int
     machines: list[MachineState]
-    timers: list[SavedTimer]
-    next_timer: int
+    timers: SavedTimers
     started: Sequence[str]
     """State machines that have a method marked with `@on_start`."""
     timer_versions: Mapping[str, Mapping[int, int]]
     """Versions of the messages in the payloads of timers, by `timers_name`."""
     tables_since: int
     """Lowest version that has had this state with tables, which may be this one; 0 if it has none."""
+    exact_since: int
+    """The same for exact epochs; 0 if the present one is not."""
     lost: Sequence[str] = ()
     """What the way down has lost so far."""
 
 
-def live_state(running: RunningMachines, version: int, *, is_encoded: bool) -> ServiceState:
-    """Return the state of running state machines.
+def live_state(
+    running: RunningMachines, version: int, for_version: int, *, is_exact: bool, is_encoded: bool
+) -> ServiceState:
+    """Return the state of running state machines, with their timers in the form that a version reads.
 
     Args:
+        is_exact: Whether the epoch is exact.
         is_encoded: Whether to encode all attributes now, with the checks of a snapshot.
 
     Raises:
@@ -86,8 +91,10 @@ def live_state(running: RunningMachines, version: int, *, is_encoded: bool) -> S
         deleted = codec.deleted(machine)
         machines.append(MachineState(machine._spec.name, attributes, deleted, context.random.state))
     since = (running.tables_since or version) if running.tables() else 0
+    exact_since = (running.exact_since or version) if is_exact else 0
+    timers = running.timers.save(has_rows=reads_tables(exact_since, for_version))
     return ServiceState(
-        version, machines, *running.save_timers(), running.started, running.message_versions, since
+        version, machines, timers, running.started, running.message_versions, since, exact_since
     )
 
 
@@ -105,11 +112,11 @@ def exported_state(export: LoadedExport) -> ServiceState:
     return ServiceState(
         export.version,
         machines,
-        body.timers,
-        body.next_timer,
+        SavedTimers.of(body, export.tables),
         export.started,
         {name: it.versions for name, it in export.attributes.items()},
-        (body.tables_since or export.version) if body.tables else 0,
+        0 if all(is_of_timers(it.name) for it in body.tables) else body.tables_since or export.version,
+        (body.exact_since or export.version) if body.is_exact else 0,
         export.dropped,
     )
 
@@ -129,15 +136,16 @@ def encode_state(state: ServiceState) -> tuple[list[KeptMachine], dict[str, Expo
     return kept, facts
 
 
-def timer_facts(running: RunningMachines) -> dict[str, ExportedAttribute]:
+def timer_facts(running: RunningMachines, timers: SavedTimers) -> dict[str, ExportedAttribute]:
     """Describe the pending timers of each name like an attribute. Their numbers may differ between versions."""
     pending: dict[tuple[int, str], list[tuple[int, bytes]]] = {}
-    for timer in running.save_timers()[0]:
+    for timer in timers.listed:
         pending.setdefault((timer.machine, timer.name), []).append((timer.due_ns, timer.payload))
     return {
         timers_name(cls._spec.name, name): ExportedAttribute(
             type=describe(shape_of(payload)),
-            hash=short_hash(msgspec.msgpack.encode(pending.get((index, name), []))),
+            hash=timers.hash_of_rows(cls._spec.name, name)
+            or short_hash(msgspec.msgpack.encode(pending.get((index, name), []))),
             is_initial=(index, name) not in pending,
             versions=message_versions(shape_of(payload)) if (index, name) in pending else {},
         )
@@ -147,18 +155,13 @@ def timer_facts(running: RunningMachines) -> dict[str, ExportedAttribute]:
     }
 
 
-def digest_of(
-    facts: Mapping[str, AttributeFacts],
-    randoms: Mapping[str, int],
-    timers: Sequence[SavedTimer],
-    next_timer: int,
-) -> int:
+def digest_of(facts: Mapping[str, AttributeFacts], randoms: Mapping[str, int], timers: SavedTimers) -> int:
     """Compute `Export.digest`."""
-    return state_digest(facts, (list(randoms.items()), timers, next_timer))
+    return state_digest(facts, (list(randoms.items()), timers.listed, timers.next_number))
 
 
 def reads_tables(since: int, version: int) -> bool:
-    """Return whether a lower version is known to read tables; `since` is as in `ServiceState`."""
+    """Return whether a lower version is known to read tables, or rows of timers; `since` is as in `ServiceState`."""
     return 0 < since <= version
 
 
@@ -240,6 +243,8 @@ def continue_state(
         {successors[it.name]._spec.name: it.random for it in state.machines if it.name in successors},
     )
     running.tables_since = state.tables_since if 0 < state.tables_since < version and running.tables() else 0
+    running.exact_since = state.exact_since if state.exact_since < version else 0
+    running.got_timer_rows = reads_tables(state.exact_since, version)
     lost.extend(_continue_timers(state, running, successors))
     # What the lower version did at its start is part of the state already.
     started = successors.keys() if version < state.version else successors.keys() & state.started
@@ -258,7 +263,7 @@ def converted_digest(running: RunningMachines, converted: Sequence[Converted]) -
     randoms = {
         cls._spec.name: it.random.state for cls, it in zip(running.classes, running.contexts, strict=True)
     }
-    return digest_of(facts, randoms, *running.save_timers())
+    return digest_of(facts, randoms, running.timers.save(has_rows=running.got_timer_rows))
 
 
 @contextmanager
@@ -311,16 +316,17 @@ def _continue_timers(
 ) -> Iterator[str]:
     """Load the timers that have a method, and yield the names of the others."""
     timers = []
-    for timer in state.timers:
+    for timer in state.timers.listed:
         owner = state.machines[timer.machine].name
         if owner in successors and timer.name in successors[owner]._spec.timers:
             timers.append(timer)
         # fault: pending-timer-is-dropped-silently
         elif timer.name != START:
             yield f"pending timers {owner}.{timer.name}"
-    names = [successors[it.name]._spec.name if it.name in successors else "" for it in state.machines]
-    running.load_timers(names, timers, state.next_timer)
-    running.check_timers()
+    saved, old_names = state.timers._replace(listed=timers), [it.name for it in state.machines]
+    names = [successors[name]._spec.name if name in successors else "" for name in old_names]
+    running.load_timers(saved, old_names, names)
+    running.check_timers(saved, old_names, names)
     for timer in {(it.machine, it.name): it for it in timers}.values():
         owner = state.machines[timer.machine].name
         held = state.timer_versions.get(timers_name(owner, timer.name), {})

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from sequencer.state_machine._kernel import Kernel
+from sequencer.state_machine._timers import ANCHOR
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import schema_of
 from sequencer.state_machine.requests import Requests
@@ -35,6 +36,11 @@ def handler_names(kernel: Kernel) -> dict[tuple[bool, int], str]:
     return {key: name if every.count(name) == 1 else f"{name}({inputs[key]})" for key, name in names.items()}
 
 
+def handler_key(key: tuple[bool, int]) -> tuple[bool, int]:
+    """Return the key in `handler_names` for one in the figures of a kernel's engine."""
+    return key[0], key[1] & ~ANCHOR
+
+
 def newest_failure(kernel: object) -> int:
     """Return the position of the newest of the `failed_messages`; 0 for none."""
     return kernel._runner.failed_at if isinstance(kernel, Kernel) else 0
@@ -55,7 +61,8 @@ def oldest_request_ns(kernel: object) -> int | None:
 
 def table_bytes(kernel: Kernel) -> int:
     """Return the size of the rows in all tables."""
-    return sum(value._rows().size for _, value in _attributes(kernel) if _is_table(value))
+    own = sum(value._rows().size for _, value in _attributes(kernel) if _is_table(value))
+    return own + kernel._machines.timers.rows_bytes
 
 
 def collection_sizes(kernel: Kernel) -> dict[str, int]:

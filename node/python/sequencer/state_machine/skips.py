@@ -26,6 +26,11 @@ def skipped_position(key: int) -> Position:
     return Position(key % 2**64)
 
 
+def skipped_timer(key: int) -> int:
+    """Return the number of the timer that a skip concerns; 0 for a message."""
+    return key >> 64
+
+
 def find_skip_keys(inputs: Iterable[Input], service: int, failed: set[int] | None = None) -> set[int]:
     """Return the skips of a service in a part of the log.
 

@@ -17,7 +17,7 @@ import math
 from typing import Final, NamedTuple
 
 from sequencer._records._switch_records import Exported, ExportPlace
-from sequencer.state_machine._links import Tables
+from sequencer.state_machine._table_types import Tables
 from sequencer.state_machine.exports import Parent
 
 CHAINED_BYTES_MIN: Final = 1 << 20

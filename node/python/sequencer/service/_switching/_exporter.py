@@ -57,8 +57,8 @@ from sequencer.service._switching._export_files import (
 from sequencer.service._switching._lowered_rows import LoweredRows
 from sequencer.state_machine import Kernel
 from sequencer.state_machine._codec._pieces import Piece
-from sequencer.state_machine._links import Tables
 from sequencer.state_machine._row_migrations import Lowered, describe_losses
+from sequencer.state_machine._table_types import Tables
 from sequencer.state_machine.exports import Export, Query, SampledQuery, write_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position

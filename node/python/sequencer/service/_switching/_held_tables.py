@@ -15,7 +15,8 @@ from sequencer._system._background import in_background
 from sequencer.environment import Environment
 from sequencer.hosting.exports import LoggedExport
 from sequencer.state_machine import StateMachine
-from sequencer.state_machine._links import LoadedExport, Tables, is_with_tables
+from sequencer.state_machine._links import LoadedExport, is_with_tables
+from sequencer.state_machine._table_types import Tables
 
 FREE_AFTER_S: Final = 1.0
 """Freeing a state takes a core for a moment, which the first answers behind a switch need."""

@@ -13,8 +13,8 @@ from typing import Final
 
 from sequencer._system._background import in_background
 from sequencer.service._switching._export_chain import PERIOD_S
-from sequencer.state_machine._links import Tables
 from sequencer.state_machine._row_migrations import Lowered
+from sequencer.state_machine._table_types import Tables
 
 _NEAR_BYTES: Final = 256 << 10
 """Log whose writes the replica converts between two messages."""

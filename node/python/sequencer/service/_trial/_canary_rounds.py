@@ -189,7 +189,7 @@ class RoundDriver:
         self._announced = None
         if announced.future.exception() is None:
             data = announced.future.result()[0]
-            if isinstance(data, LoadedExport) and all(one.is_attribute for one in data.tables):
+            if isinstance(data, LoadedExport) and len(data.own_tables) == len(data.tables):
                 self._begin(announced)
 
     def _load(self, export: LoggedExport) -> tuple[bytes | LoadedExport, float]:
