@@ -76,7 +76,7 @@ def _too_large(what: str, size: int, size_max: int) -> OutputRefused:
 class RunningContext(MachineContext):
     """Context of one state machine; `Context` documents the methods."""
 
-    __slots__ = ("_index", "_names", "_path", "_payloads", "_shared", "random")
+    __slots__ = ("_index", "_names", "_path", "_positions", "_shared", "random")
 
     def __new__(
         cls, _path: str, index: int, _payloads: object, _shared: Shared, clock: ServiceClock, _: Random
@@ -94,8 +94,8 @@ class RunningContext(MachineContext):
     ) -> None:
         self._index = index
         self._path = path
-        self._payloads = payloads
-        self._names = {name: number for number, name in enumerate(payloads)}
+        self._names = {name: (number, it) for number, (name, it) in enumerate(payloads.items())}
+        self._positions = shared.timers.positions
         self._shared = shared
         shared.clock = clock
         self.random = random
@@ -172,40 +172,34 @@ class RunningContext(MachineContext):
         )
 
     def schedule(self, name: str, *, at: int | datetime, payload: object = None) -> int:
-        if name not in self._payloads:
-            known = ", ".join(map(repr, self._payloads)) or "none"
+        try:
+            index, wanted = self._names[name]
+        except KeyError:
+            known = ", ".join(map(repr, self._names)) or "none"
             raise MisuseError(
                 f"no method is marked `@on_timer({name!r})`; timers of this state machine: {known}",
                 path=self._path,
-            )
-        wanted = self._payloads[name]
-        if not isinstance(wanted, type):
-            fits = True
-        elif wanted is type(None):
-            fits = payload is None
-        else:
-            fits = isinstance(payload, wanted)
-        if not fits:
+            ) from None
+        if type(payload) is not wanted and isinstance(wanted, type) and not isinstance(payload, wanted):
             raise MisuseError(
                 f"the payload of timer {name!r} must be {wanted.__qualname__}, not {type(payload).__qualname__}",
                 path=self._path,
             )
+        if type(at) is not int or not 0 <= at <= _NEVER_NS:
+            at = self._due_ns(at)
+        number = self._schedule(index, at, encode(payload))
+        if self._rules >= _EXACT:
+            self._positions[number] = self.position
+        return number
+
+    def _due_ns(self, at: int | datetime) -> int:
         if isinstance(at, datetime):
             if at.utcoffset() is None:
                 raise MisuseError(
                     f"`at` needs a time zone, which {at} lacks; start from ctx.time", path=self._path
                 )
-            at = to_ns(at)
-        wished: object = at
-        if not isinstance(wished, int) or not 0 <= at <= _NEVER_NS:
-            at = self._bounded(at)
-        number = self._schedule(self._names[name], at, encode(payload))
-        if self._rules >= _EXACT:
-            self._shared.timers.positions[number] = self.position
-        return number
-
-    def _bounded(self, at: int) -> int:
-        """Return the due time for an unusual `at`."""
+            if 0 <= (at := to_ns(at)) <= _NEVER_NS:
+                return at
         wished: object = at
         if isinstance(wished, int) and self._is_strict:
             # fault: far-timer-halts

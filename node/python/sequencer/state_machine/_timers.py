@@ -16,10 +16,12 @@ Invariants:
 """
 
 import hashlib
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from itertools import islice
+from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -311,9 +313,8 @@ class PendingTimers:
         self.resume()
 
     def settle(self) -> None:
-        """Make rows of the timers of each name that has many, and of no others."""
-        queued, next_number = self._sort()
-        self._enqueue(queued, next_number)
+        """Make rows of the timers of each name that has many, except for those that will fire next."""
+        self._enqueue(*self._sort(spared=_SETTLED_EVERY))
 
     def save(self, *, has_rows: bool) -> SavedTimers:
         """Return all timers.
@@ -321,7 +322,7 @@ class PendingTimers:
         Args:
             has_rows: Whether to give the form of an exact epoch; otherwise a plain list without positions.
         """
-        queued, next_number = self._sort() if has_rows else self._queued()
+        queued, next_number = self._sort(spared=0) if has_rows else self._queued()
         tables = {}
         listed: list[_Queued] = []
         for kind, table in sorted(self._tables.items()):
@@ -382,8 +383,12 @@ class PendingTimers:
         queued, next_number = self._clock.timers()
         return [one for one in queued if one[2] < ANCHOR], next_number
 
-    def _sort(self) -> tuple[list[_Queued], int]:
-        """Do what `settle` does, but return the queue, as `_queued` does. `_enqueue` must follow."""
+    def _sort(self, *, spared: int) -> tuple[list[_Queued], int]:
+        """Move timers between queue and tables, and return the queue as `_queued` does. `_enqueue` must follow.
+
+        Args:
+            spared: So many timers of a name stay in the queue if they are due before all its rows.
+        """
         queued, next_number = self._queued()
         if self._tables or len(queued) > LISTED_MAX:
             by_kind: dict[int, list[_Queued]] = {kind: [] for kind in self._names}
@@ -394,7 +399,11 @@ class PendingTimers:
                 table = self._tables.pop(kind, None) or _TimerTables()
                 if len(timers) + len(table.by_due) > LISTED_MAX:
                     self._tables[kind] = table
-                    table.add(timers, self.positions)
+                    first_ns = min((one[1] for one in table.read(kind, 1)), default=0)
+                    timers.sort(key=itemgetter(1))
+                    count = min(spared, bisect_left(timers, first_ns, key=itemgetter(1)))
+                    table.add(timers[count:], self.positions)
+                    queued += timers[:count]
                 else:
                     queued += timers + table.take(kind, None, self.positions)
         self._keep_positions(queued, self.positions)
@@ -402,7 +411,10 @@ class PendingTimers:
         return queued, next_number
 
     def _keep_positions(self, queued: Sequence[_Queued], known: Mapping[int, int]) -> None:
-        self.positions = {one[0]: known.get(one[0], 0) for one in queued}
+        kept = {one[0]: known.get(one[0], 0) for one in queued}
+        # The contexts write to this object.
+        self.positions.clear()
+        self.positions.update(kept)
 
     def _enqueue(self, queued: list[_Queued], next_number: int) -> None:
         """Replace the queue by these timers, and an anchor for each name with rows."""
