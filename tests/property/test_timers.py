@@ -298,6 +298,28 @@ def test_a_switch_touches_only_the_timers_that_have_changed(monkeypatch):
     assert pending(new) == story.reference.timers
 
 
+@pytest.mark.parametrize(
+    ("kind", "payload"),
+    [(None, None), (str | None, "9" * 80), (dict[str, list[int]], {"a": [1]}), (Seen, Seen("a", 1))],
+)
+def test_rows_hold_payloads_of_any_type(kind, payload):
+    class Other(StateMachine):
+        @handles(Plan)
+        def plan(self, plan: Plan, ctx: Context):
+            for _ in plan.timers:
+                ctx.schedule("a", at=ctx.time_ns + SECOND, payload=payload)
+
+        @on_timer("a")
+        def a(self, found: kind, ctx: Context):
+            ctx.emit(Seen("a", int(found == payload)))
+
+    story = many(count=5)
+    kernel, _ = story.follow(Kernel([Other], service=1, version=1))
+    kernel = Kernel.continue_from(kernel.export(2), [Other], epoch=2, service=1, version=2).kernel
+    story.add(Plan([]), 1)
+    assert story.follow(kernel)[1] == [Seen("a", 1)] * 10
+
+
 def test_rows_are_refused_or_named_as_lost_like_a_list():
     export = read_export(many().kernel().export(2))
     for source in (export, load_export(export, {}).read_ahead([Texts], {})):

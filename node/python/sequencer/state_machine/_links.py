@@ -187,7 +187,7 @@ class LoadedExport(Export, frozen=True, kw_only=True):
             for cls in classes
             for name, it in row_migrations(cls, version).items()
         }
-        owners = {cls._spec.name: cls for cls in classes}
+        owners: dict[str, type] = {cls._spec.name: cls for cls in classes}
         for index, one in enumerate(tables):
             key = self.body.machines[one.machine].name, one.name
             # The rehearsal names a row that does not fit, unless a migration takes care of it.

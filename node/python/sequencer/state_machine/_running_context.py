@@ -198,7 +198,8 @@ class RunningContext(MachineContext):
                 raise MisuseError(
                     f"`at` needs a time zone, which {at} lacks; start from ctx.time", path=self._path
                 )
-            if 0 <= (at := to_ns(at)) <= _NEVER_NS:
+            at = to_ns(at)
+            if 0 <= at <= _NEVER_NS:
                 return at
         wished: object = at
         if isinstance(wished, int) and self._is_strict:

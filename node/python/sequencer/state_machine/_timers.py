@@ -371,8 +371,9 @@ class PendingTimers:
             if kind is not None and timer.number:
                 queued.append((timer.number, timer.due_ns, kind, timer.payload))
             elif kind is not None:
-                both = (_table_name(timer.name), _table_name(timer.name) + _NUMBERS)
-                tables[kind] = _TimerTables(*(saved.tables[names[timer.machine], it].rows for it in both))
+                owner, name = names[timer.machine], _table_name(timer.name)
+                by_due, by_number = saved.tables[owner, name], saved.tables[owner, name + _NUMBERS]
+                tables[kind] = _TimerTables(by_due.rows, by_number.rows)
         self._tables = tables
         self._keep_positions(queued, saved.positions)
         self.settles_at = _SETTLED_EVERY

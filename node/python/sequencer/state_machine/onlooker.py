@@ -61,7 +61,7 @@ def oldest_request_ns(kernel: object) -> int | None:
 
 def table_bytes(kernel: Kernel) -> int:
     """Return the size of the rows in all tables."""
-    own = sum(value._rows().size for _, value in _attributes(kernel) if _is_table(value))
+    own: int = sum(value._rows().size for _, value in _attributes(kernel) if _is_table(value))
     return own + kernel._machines.timers.rows_bytes
 
 
