@@ -1,6 +1,7 @@
 """Tells the addresses of this host from those that others can reach."""
 
 import ipaddress
+from urllib.parse import urlsplit
 
 
 def is_loopback(host: str) -> bool:
@@ -11,3 +12,8 @@ def is_loopback(host: str) -> bool:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return False
+
+
+def is_loopback_address(address: str) -> bool:
+    """As `is_loopback`, for a host with or without a port."""
+    return is_loopback(address) or is_loopback(urlsplit(f"//{address}").hostname or "")

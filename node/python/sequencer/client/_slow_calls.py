@@ -40,9 +40,10 @@ async def watch_calls(calls: Calls, pending: Pending, command: Command) -> None:
         newest = next(reversed(calls.waiting), 0)
         await asyncio.sleep(_LOOK_EVERY_S)
         slow = {number: waiter[1] for number, waiter in calls.waiting.items() if number <= newest}
-        for route in set(slow.values()):
+        routes = set(slow.values())
+        for route in routes:
             calls.backlog_of(route.service_id)
-        services = {service for route in set(slow.values()) for service in route.names}
+        services = {service for route in routes for service in route.names}
         replies = await _ask(services | calls.backlogs.keys(), command)
         now_s = asyncio.get_running_loop().time()
         for service in calls.backlogs.keys() & replies.keys():

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from sequencer._problems import Problem
-from sequencer._system._addresses import is_loopback
+from sequencer._system._addresses import is_loopback_address
 from sequencer.connectors._added_fields import inherits_field
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
@@ -60,7 +60,7 @@ class KafkaSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     def _is_local(self) -> bool:
         """Whether all `brokers` are on loopback."""
         hosts = (one.strip().rpartition("://")[2] for one in self.brokers.split(","))
-        return all(is_loopback(re.sub(r":\d+$", "", one).strip("[]")) for one in hosts if one)
+        return all(is_loopback_address(one) for one in hosts if one)
 
     def properties(self) -> dict[str, str | int | float]:
         """Return the brokers and the properties of `client` under librdkafka's names."""

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from sequencer._system import _paths
-from sequencer._system._addresses import is_loopback
+from sequencer._system._addresses import is_loopback_address
 
 _FILES: Final = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
 _AT_LOGIN: Final = re.compile(
@@ -95,7 +95,7 @@ def read_url(url: str) -> Login:
 
 def _is_local(host: str) -> bool:
     """Return whether a host, with or without a port, is a Unix socket or on loopback."""
-    return not host or unquote(host).startswith("/") or is_loopback(urlsplit(f"//{host}").hostname or host)
+    return not host or unquote(host).startswith("/") or is_loopback_address(host)
 
 
 def _choose_trust(given: dict[str, str], hosts: str) -> None:
