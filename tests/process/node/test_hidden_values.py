@@ -108,6 +108,13 @@ def planted(tmp_path_factory):
         def pay():
             session.publish(Pay(MARK))
 
+        def is_active(number):
+            with contextlib.suppress(OSError):
+                return json.loads(get(cluster, ports[number], "/role"))["is_active"]
+
+        # Once the catalogue knows the output, code that cannot decode it would not get its role.
+        wait_for(lambda: all(map(is_active, OTHERS)) or None, "the roles")
+
         def has_all_troubles():
             pay()
             status = json.loads(get(cluster, leader, "/v1/status", "operator"))

@@ -51,7 +51,12 @@ def wait_at_secondary(
             return
         with proof or nullcontext(lambda: ProgramStatus(primary=primary)) as report:
             has_members = wait_for_members(
-                probe, report, is_stopping=stopping.is_set, metrics=metrics, tls=admin.connection.tls
+                probe,
+                report,
+                is_stopping=stopping.is_set,
+                metrics=metrics,
+                tls=admin.connection.tls,
+                has_secret=bool(admin.connection.secret),
             )
     if not has_members:
         raise typer.Exit

@@ -27,6 +27,7 @@ def wait_for_members(
     is_stopping: Callable[[], bool],
     metrics: str | None,
     tls: str,
+    has_secret: bool = False,
 ) -> bool:
     """Return True once the members run, and False after a request to stop.
 
@@ -49,7 +50,7 @@ def wait_for_members(
             "/readyz": lambda: ProbeAnswer(is_good=False, text="waiting at a secondary site"),
         }
         pages = {"/secondary": lambda _query: msgspec.json.encode(collector.status)}
-        serve_probes(registry, probes, metrics, pages, tls=tls, is_placeholder=True)
+        serve_probes(registry, probes, metrics, pages, tls=tls, has_secret=has_secret, is_placeholder=True)
     _LOG.info("waiting at a secondary site", extra={"facts": {"primary": collector.status.primary}})
     while not has_members(LOOK_S):
         if is_stopping():

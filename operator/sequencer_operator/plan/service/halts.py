@@ -71,7 +71,7 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     )
     return (
         f"Version {log.version} has stopped at the message at position {halt.position}: "
-        f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if needs_code else skip}.{show}"
+        f"{halt.error[:_ERROR_MAX].rstrip('.')}.{show} {way}{'' if needs_code else skip}."
     )
 
 
