@@ -6,6 +6,7 @@ A marked value is planted in messages, outputs and exceptions. Nodes, replicas, 
 import asyncio
 import base64
 import contextlib
+import functools
 import json
 import re
 import urllib.error
@@ -48,9 +49,15 @@ PAGES = (
 )
 
 
+@functools.cache
+def context_of(cluster, identity):
+    """Running programs read the files of their own identity, so these have another folder."""
+    return Tls(cluster.certificates.write(identity, name=f"asking-{identity}"), is_server=False).context
+
+
 def get(cluster, address, path, identity=""):
     """Return the body of any answer, and the reports in it."""
-    context = Tls(cluster.certificates.write(identity), is_server=False).context if identity else None
+    context = context_of(cluster, identity) if identity else None
     url = f"http{'s' if identity else ''}://{address}{path}"
     try:
         answer = urllib.request.urlopen(url, timeout=WAIT_S, context=context)  # noqa: S310
@@ -73,10 +80,11 @@ def planted(tmp_path_factory):
         cluster.wait_until_all_agree()
         leader = cluster.configs[cluster.leader()].admin
         ports = {version: f"127.0.0.1:{port}" for version, port in enumerate(free_ports(7))}
+        tls = cluster.certificates.write("operator")
         # As while a cluster turns TLS on.
         wrap = (
             "env",
-            f"SEQUENCER_TLS_DIR={cluster.certificates.write('operator')}",
+            f"SEQUENCER_TLS_DIR={tls}",
             "SEQUENCER_PLAIN_METRICS=1",
         )
 
@@ -101,7 +109,6 @@ def planted(tmp_path_factory):
             stack.enter_context(
                 Program(words, log, wrap=wrap, cwd=cluster.directory, environment=FINDS_TESTS)
             )
-        tls = cluster.certificates.write("operator")
         client = stack.enter_context(Client(list(cluster.addresses.values()), cluster=cluster.name, tls=tls))
         session = client.open_session("till")
 
@@ -146,7 +153,7 @@ def test_a_monitor_and_a_stranger_get_class_line_and_position_but_no_value(plant
 
 def test_the_operator_learns_no_value(planted):
     cluster, leader, ports = planted
-    context = Tls(cluster.certificates.write("operator"), is_server=False).context
+    context = context_of(cluster, "operator")
 
     async def read():
         async with aiohttp.ClientSession() as session:
