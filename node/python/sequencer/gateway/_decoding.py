@@ -140,8 +140,8 @@ class Decoder:
                     raise HaltError(found[AT], schema_id, why) from error
                 self._explain(struct, found, why)
             except Exception as error:
-                upcast = f"the @upcast of {struct.__qualname__} from version {found[SCHEMA_VERSION]}"
-                why = f"{upcast} has raised {describe_exception(error)}"
+                code = f"{struct.__qualname__}, or its @upcast from version {found[SCHEMA_VERSION]},"
+                why = f"{code} has raised {describe_exception(error)}"
                 raise HaltError(found[AT], schema_id, why) from error
         return LogMessage(
             Position(found[AT]),
