@@ -204,8 +204,9 @@ def test_a_check_without_a_result_is_unknown_to_doctor_until_one_succeeds(make_b
         found = diagnose(admin.connection, checks=[Check.SERVICES], environment=admin.environment)
     verdicts = {one.code: one.verdict for one in found.findings}
     assert verdicts["invariants_unchecked"] is Verdict.UNKNOWN and not found.is_healthy
-    bank.cluster.run(65)
-    assert not codes(till)
+    # The rest until the next check grows with the time of the fork, and so with the size of this process.
+    bank.cluster.jump(3600)
+    bank.cluster.run_until(lambda: not codes(till) and not watch.is_failing)
 
 
 class Slow(Creating, name="Till"):

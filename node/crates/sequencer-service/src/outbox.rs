@@ -84,6 +84,17 @@ impl Outbox {
         self.offsets.push_back(self.base + start as u64);
     }
 
+    /// Puts an output, whose payload consists of these parts, in front of the record with this index.
+    pub fn insert(&mut self, index: usize, schema: Schema, cause: u64, parts: &[&[u8]]) {
+        let (start, end) = (self.at(index), self.bytes.len());
+        self.push_with(schema, cause, |bytes| parts.iter().for_each(|part| bytes.extend_from_slice(part)));
+        let size = self.bytes.len() - end;
+        self.bytes[start..].rotate_right(size);
+        for later in (index + 1..self.len()).rev() {
+            self.offsets[later] = self.offsets[later - 1] + size as u64;
+        }
+    }
+
     /// Replaces the content by saved records; returns false if they are invalid.
     pub fn load(&mut self, bytes: &[u8], count: u64) -> bool {
         *self = Self { bytes: bytes.to_vec(), ..Self::default() };

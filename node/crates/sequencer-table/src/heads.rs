@@ -1,13 +1,19 @@
 //! Four bytes of each bound of a branch, which usually find the child of a key without a binary search and its mispredicted jumps.
 
-use crate::page::Page;
+use std::cmp::Ordering;
+
+use crate::page::{Page, compare};
 use crate::tree::CHILDREN_MAX;
+
+const PREFIX_BYTES: usize = 64;
 
 /// The heads of all bounds but the first, which no search needs.
 #[derive(Debug, Clone)]
 pub(crate) struct Heads {
-    /// Length of the prefix that these bounds share. A head follows it.
+    /// Length of `prefix`, which these bounds share. A head follows it.
     shared: usize,
+    /// A copy, so that most searches do not touch the page.
+    prefix: [u8; PREFIX_BYTES],
     heads: [u32; CHILDREN_MAX],
 }
 
@@ -24,17 +30,30 @@ impl Heads {
     /// Returns the heads of at least two bounds.
     pub(crate) fn of(bounds: &Page) -> Self {
         let pairs = bounds.key(1).iter().zip(bounds.key(bounds.len() - 1));
-        let shared = pairs.take_while(|(one, other)| one == other).count();
-        let mut heads = [u32::MAX; CHILDREN_MAX];
+        let shared = pairs.take_while(|(one, other)| one == other).count().min(PREFIX_BYTES);
+        let (mut prefix, mut heads) = ([0; PREFIX_BYTES], [u32::MAX; CHILDREN_MAX]);
+        prefix[..shared].copy_from_slice(&bounds.key(1)[..shared]);
         (1..bounds.len()).for_each(|index| heads[index - 1] = head(&bounds.key(index)[shared..]));
-        Self { shared, heads }
+        Self { shared, prefix, heads }
     }
 
-    /// Returns the index of the child for a key; `None` if only whole bounds can tell.
+    /// Returns the index of the child for a key.
     #[inline]
-    pub(crate) fn child(&self, bounds: &Page, key: &[u8]) -> Option<usize> {
-        let wanted = head(key.strip_prefix(&bounds.key(1)[..self.shared])?);
+    pub(crate) fn child(&self, bounds: &Page, key: &[u8]) -> usize {
+        let (start, rest) = key.split_at(self.shared.min(key.len()));
+        match compare(start, &self.prefix[..self.shared]) {
+            Ordering::Less => return 0,
+            Ordering::Greater => return bounds.len() - 1,
+            Ordering::Equal => {}
+        }
+        let wanted = head(rest);
         let smaller = self.heads.iter().map(|head| u32::from(*head < wanted)).sum::<u32>() as usize;
-        (self.heads.get(smaller) != Some(&wanted)).then_some(smaller)
+        if self.heads.get(smaller) != Some(&wanted) {
+            return smaller;
+        }
+        // Only whole bounds can tell, among those with this head.
+        let equal = self.heads[smaller..bounds.len() - 1].iter().take_while(|head| **head == wanted).count();
+        let bounds = if equal > 2 { bounds.prefetch() } else { bounds };
+        bounds.find_among(smaller + 1..smaller + 1 + equal, key).unwrap_or_else(|index| index - 1)
     }
 }

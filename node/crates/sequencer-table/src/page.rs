@@ -5,6 +5,8 @@ use std::ops::Range;
 
 /// A page with several rows is split when it has more bytes.
 pub(crate) const PAGE_BYTES: usize = 2048;
+/// A page grows in such steps. With smaller ones, most new rows would move it.
+const GROWTH_BYTES: usize = 384;
 
 /// Appends a number in LEB128.
 pub(crate) fn push_number(bytes: &mut Vec<u8>, mut number: usize) {
@@ -53,7 +55,7 @@ pub(crate) fn split_row(row: &[u8]) -> (&[u8], &[u8]) {
 
 /// Compares as `cmp` does, whose call of `memcmp` costs more than comparing a few words.
 #[inline]
-fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
+pub(crate) fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
     while let (Some(left), Some(right)) = (one.split_first_chunk(), other.split_first_chunk()) {
         if left.0 != right.0 {
             return u64::from_be_bytes(*left.0).cmp(&u64::from_be_bytes(*right.0));
@@ -101,15 +103,21 @@ impl Page {
     /// Loads the page into the cache with reads that overlap. A search alone would wait for one miss after the other.
     #[inline]
     pub(crate) fn prefetch(&self) -> &Self {
-        std::hint::black_box(
-            self.bytes.chunks_exact(64).take(PAGE_BYTES / 64).fold(0, |sum, line| sum ^ line[0]),
-        );
+        let ends =
+            self.ends.iter().step_by(16).fold(0, |sum, end| sum ^ end) ^ self.ends.last().unwrap_or(&0);
+        let bytes = self.bytes.chunks_exact(64).take(PAGE_BYTES / 64).fold(0, |sum, line| sum ^ line[0]);
+        std::hint::black_box((ends, bytes));
         self
     }
 
     /// Returns the index of a key, or the index at which it belongs.
     pub(crate) fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
+        self.find_among(0..self.len(), key)
+    }
+
+    /// The same among some of the rows.
+    pub(crate) fn find_among(&self, rows: Range<usize>, key: &[u8]) -> Result<usize, usize> {
+        let (mut low, mut high) = (rows.start, rows.end);
         while low < high {
             let middle = low.midpoint(high);
             match compare(self.key(middle), key) {
@@ -127,7 +135,7 @@ impl Page {
         let (before, after) = (self.size(), self.size() - (end - start) + new.len());
         // Doubling would leave a third of the memory unused.
         if after > self.bytes.capacity() {
-            self.bytes.reserve_exact(after.next_multiple_of(128) - before);
+            self.bytes.reserve_exact(after.next_multiple_of(GROWTH_BYTES) - before);
         }
         if after != before {
             self.bytes.resize(after.max(before), 0);
@@ -142,8 +150,8 @@ impl Page {
             Some(_) => self.ends[rows.start] = new_end,
             None => drop(self.ends.drain(rows)),
         }
-        if after + 512 < self.bytes.capacity() {
-            self.bytes.shrink_to(after.next_multiple_of(128));
+        if after + 2 * GROWTH_BYTES < self.bytes.capacity() {
+            self.bytes.shrink_to(after.next_multiple_of(GROWTH_BYTES));
         }
     }
 

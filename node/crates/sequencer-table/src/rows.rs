@@ -102,7 +102,7 @@ impl Rows {
             let start = next?;
             let found = descend(&self.root, |node| node.child(start));
             next = found.upper;
-            Some((&found.leaf.page, found.leaf.page.find(start).unwrap_or_else(|index| index)))
+            Some((&found.leaf.page, found.leaf.page.prefetch().find(start).unwrap_or_else(|index| index)))
         });
         pages.flat_map(|(page, from)| (from..page.len()).map(|index| split_row(page.row(index))))
     }

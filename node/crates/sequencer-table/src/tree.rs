@@ -53,8 +53,7 @@ impl Node {
     /// Returns the index of the child into which a key belongs.
     #[inline]
     pub(crate) fn child(&self, key: &[u8]) -> usize {
-        let found = self.heads.as_ref().and_then(|heads| heads.child(&self.page, key));
-        found.unwrap_or_else(|| self.page.find(key).unwrap_or_else(|index| index.saturating_sub(1)))
+        self.heads.as_ref().map_or(0, |heads| heads.child(&self.page, key))
     }
 
     /// Creates the parent of nodes. The first one has the empty bound if it is the first of its level.

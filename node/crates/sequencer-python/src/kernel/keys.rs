@@ -194,13 +194,9 @@ fn insert_origin(outbox: &mut Outbox, first: usize, cause: u64, id: impl FnOnce(
     if !(first..outbox.len()).filter_map(|index| outbox.record(index)).any(|it| it.schema_id != 0) {
         return;
     }
-    let mut own = Outbox::default();
-    own.append_from(outbox, first);
-    outbox.truncate(first);
-    let count = (own.len() as u32).to_be_bytes();
+    let count = ((outbox.len() - first) as u32).to_be_bytes();
     let parts: [&[u8]; 4] = [b"\x83\xa4type\xa6origin\xa2id\xc4\x10", &id(), b"\xa7outputs\xce", &count];
-    outbox.push(NO_SCHEMA, cause, &parts.concat());
-    outbox.append_from(&own, 0);
+    outbox.insert(first, NO_SCHEMA, cause, &parts);
 }
 
 /// Hashes the schema id with the digest that the request names, or else with the whole message.
