@@ -6,11 +6,13 @@ Input: values at the borders of msgpack's forms, in fields of any type; and payl
 import contextlib
 import enum
 import math
+from decimal import Decimal
 from typing import Annotated, Any, Literal
 
 import msgspec
 import pytest
 from msgspec.msgpack import Decoder, encode
+from sequencer._decimals import AMOUNT_PLACES_MAX, AMOUNT_WHOLE_DIGITS_MAX
 from sequencer._native import TableMapping
 from sequencer.state_machine import PoisonError, StateMachine, handles
 from sequencer.state_machine._flat import flat_codec
@@ -34,9 +36,12 @@ USUAL = {
     Literal[1, 2] | float: [1, 1.0],
     int | str | None: [1, "a", None],
     int | float: [1, 1.0],
+    Decimal: [*map(Decimal, ("0", "-0.00", "1.50", "0.000001", "9" * 15 + "." + "9" * 15))],
+    Decimal | None: [Decimal(-7), None],
 }
 VALUES = [one for some in USUAL.values() for one in some]
 VALUES += [2**64 - 1, 2**64, math.nan, "\ud800", "a" * 65536, bytes(65536), bytearray(1), msgspec.UNSET]
+VALUES += [*map(Decimal, ("NaN", "-Infinity", "1E+3", "1E-7")), "1.", ".5", "-", "1.2.3", "007", " 1", "1_0"]
 UNUSUAL = object()
 
 
@@ -73,6 +78,13 @@ def test_values_agree_with_msgspec(field, options):
             payload = encode(value)
         if payload is not UNUSUAL:
             check_decoding(kind, payload)
+
+
+@pytest.mark.parametrize(
+    "text", ["1" * (AMOUNT_WHOLE_DIGITS_MAX + 1), "0." + "1" * (AMOUNT_PLACES_MAX + 1), "1E+99"]
+)
+def test_a_decimal_that_a_rule_may_refuse_is_left_to_the_checks(text):
+    assert encoded(Decimal, Decimal(text)) is decoded(Decimal, encode(text)) is UNUSUAL
 
 
 class Row(msgspec.Struct):

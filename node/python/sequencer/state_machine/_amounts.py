@@ -1,7 +1,6 @@
 """Tells `decimals.rs` of the native module where a client's message has decimals, and what their bounds are."""
 
 from dataclasses import is_dataclass
-from decimal import Decimal
 
 from msgspec import Struct, inspect
 
@@ -23,7 +22,6 @@ class _Fields(dict[type, tuple[str, ...]]):
 class Amounts:
     """Native code reads these attributes once."""
 
-    decimal = Decimal
     whole_digits_max = AMOUNT_WHOLE_DIGITS_MAX
     places_max = AMOUNT_PLACES_MAX
 

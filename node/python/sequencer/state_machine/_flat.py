@@ -14,7 +14,8 @@ from msgspec.msgpack import Decoder, encode
 
 from sequencer._native import FlatCodec
 
-_FAMILIES: Final = (inspect.IntType(), inspect.FloatType(), inspect.StrType(), inspect.BytesType())
+_DECIMAL: Final = inspect.DecimalType()
+_FAMILIES: Final = (inspect.IntType(), inspect.FloatType(), inspect.StrType(), inspect.BytesType(), _DECIMAL)
 """Types without constraints, in the order of their bits."""
 _CHOICES_MAX: Final = 32
 """The codec tries one choice after the other, so `msgspec` is faster with many."""
@@ -85,7 +86,8 @@ def _values(wanted: inspect.Type) -> tuple[int, list[object]]:
         case inspect.UnionType():
             parts = [_values(one) for one in wanted.types]
             # Another member may change how these values are decoded, as a constraint on the same type does.
-            if (0, []) in parts:
+            is_optional = len(parts) == 2 and wanted.includes_none
+            if (0, []) in parts or (_values(_DECIMAL) in parts and not is_optional):
                 return 0, []
             return reduce(or_, (bits for bits, _ in parts)), [one for _, choices in parts for one in choices]
         case inspect.NoneType():

@@ -4,10 +4,11 @@
 
 use std::cell::Cell;
 
-use pyo3::intern;
+use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyList, PyString, PyTuple, PyType};
+use pyo3::types::{PyDict, PyInt, PyList, PyString, PyTuple, PyType};
+use pyo3::{ffi, intern};
 
 /// Digits of each result.
 pub(crate) const PRECISION: u32 = 160;
@@ -24,6 +25,39 @@ fn context(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
     GET.import(py, "decimal", "getcontext")?.call0()
 }
 
+pub(super) fn decimal_class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
+    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    CLASS.import(py, "decimal", "Decimal")
+}
+
+/// Returns whether this is the text of a decimal such as `-1.50`, which is so short that no rule limits it.
+#[inline]
+pub(super) fn is_usual(text: &[u8]) -> bool {
+    let mut sides = text.strip_prefix(b"-").unwrap_or(text).splitn(2, |byte| *byte == b'.');
+    text.len() < 32 && sides.all(|it| (1..=15).contains(&it.len()) && it.iter().all(u8::is_ascii_digit))
+}
+
+/// Sets `prec` of a context through its descriptor, which takes a third of the time of `setattr`.
+#[inline]
+fn set_precision(context: &Bound<'_, PyAny>, digits: u64) -> PyResult<()> {
+    static SETTER: PyOnceLock<(Py<PyAny>, ffi::descrsetfunc)> = PyOnceLock::new();
+    let py = context.py();
+    let (descriptor, set) = SETTER.get_or_try_init(py, || {
+        let descriptor = py.import("decimal")?.getattr("Context")?.getattr("prec")?;
+        // SAFETY: this slot of a type is null, or a function with that signature.
+        let set: Option<ffi::descrsetfunc> = unsafe {
+            std::mem::transmute(ffi::PyType_GetSlot(descriptor.get_type_ptr(), ffi::Py_tp_descr_set))
+        };
+        set.map(|set| (descriptor.unbind(), set))
+            .ok_or_else(|| PyTypeError::new_err("`decimal` is not built in"))
+    })?;
+    // SAFETY: all three objects are alive, and the descriptor checks their types.
+    match unsafe { set(descriptor.as_ptr(), context.as_ptr(), PyInt::new(py, digits).as_ptr()) } {
+        0 => Ok(()),
+        _ => Err(PyErr::fetch(py)),
+    }
+}
+
 /// Say whether decimals are exact on this thread, and limited in rows; return the setting before.
 #[pyfunction]
 #[inline]
@@ -34,10 +68,10 @@ pub(crate) fn set_exact(py: Python<'_>, is_exact: bool) -> PyResult<bool> {
         if own.is_none() {
             OWN_PRECISION.set(Some(context.getattr(intern!(py, "prec"))?.extract()?));
         }
-        context.setattr(intern!(py, "prec"), PRECISION)?;
+        set_precision(&context, PRECISION.into())?;
     } else if let Some(precision) = own {
         OWN_PRECISION.set(None);
-        context(py)?.setattr(intern!(py, "prec"), precision)?;
+        set_precision(&context(py)?, precision)?;
     }
     Ok(own.is_some())
 }
@@ -60,7 +94,6 @@ pub(crate) fn may_be_too_long(encoded: &[u8]) -> bool {
 /// Bounds of the decimals in the messages of clients, from `Runner.amounts`.
 #[derive(FromPyObject)]
 pub(super) struct Amounts {
-    decimal: Py<PyType>,
     /// Maps each class to the names of its fields that may contain a decimal.
     fields: Py<PyAny>,
     whole_digits_max: i64,
@@ -71,7 +104,7 @@ impl Amounts {
     /// Returns whether the decimals at any depth of a value are within the bounds. After `false`, Python decides.
     pub(super) fn fit(&self, value: &Bound<'_, PyAny>) -> PyResult<bool> {
         let py = value.py();
-        if value.is_exact_instance(self.decimal.bind(py)) {
+        if value.is_exact_instance(decimal_class(py)?) {
             return Ok(self.fits(value.str()?.to_str()?));
         }
         let mut fit = true;

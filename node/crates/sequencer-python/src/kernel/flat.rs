@@ -8,6 +8,7 @@ use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyFloat, PyInt, PyString, PyTuple, PyType};
 
+use super::decimals::{decimal_class, is_usual};
 use super::nesting::number;
 use crate::type_walk::offset_of;
 
@@ -15,6 +16,7 @@ const INT: u8 = 1;
 const FLOAT: u8 = 2;
 const TEXT: u8 = 4;
 const BYTES: u8 = 8;
+const DECIMAL: u8 = 16;
 
 /// As `FlatField` in Python.
 #[derive(FromPyObject)]
@@ -122,6 +124,11 @@ impl Field {
             let number = value.extract::<f64>().ok().filter(|it| !it.is_nan())?;
             bytes.push(0xcb);
             bytes.extend_from_slice(&number.to_be_bytes());
+        } else if self.families & DECIMAL != 0 && value.is_exact_instance(decimal_class(value.py()).ok()?) {
+            let text = value.str().ok()?;
+            let text = text.to_str().ok().map(str::as_bytes).filter(|it| is_usual(it))?;
+            bytes.push(0xa0 | text.len() as u8);
+            bytes.extend_from_slice(text);
         } else {
             bytes.extend_from_slice(&self.choices.iter().find(|(choice, _)| choice.is(value))?.1);
         }
@@ -144,6 +151,10 @@ impl Field {
             }
             0xcb if takes(FLOAT) => PyFloat::new(py, f64::from_bits(number(rest, 8)?)).into_any(),
             0xa0..=0xbf if takes(TEXT) => text(rest.split_off(..first as usize & 31)?)?,
+            0xa0..=0xbf if takes(DECIMAL) => {
+                let digits = rest.split_off(..first as usize & 31).filter(|it| is_usual(it))?;
+                decimal_class(py).ok()?.call1((text(digits)?,)).ok()?
+            }
             0xd9..=0xda if takes(TEXT) => text(counted(rest, 1 << (first - 0xd9))?)?,
             0xc4..=0xc5 if takes(BYTES) => PyBytes::new(py, counted(rest, 1 << (first - 0xc4))?).into_any(),
             _ => {
