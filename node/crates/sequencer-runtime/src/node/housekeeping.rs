@@ -70,6 +70,11 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         let due = self.peers.due(now.monotonic_ns, |id| is_there(id) || core.is_retired(id));
         let due: Vec<_> = due.map(|due| (due.id, due.address.to_owned(), due.attempt)).collect();
         for (id, address, attempt) in due {
+            if id > self.peers.own && attempt == 0 {
+                // The other member has the first turn.
+                self.peers.tried(id, now.monotonic_ns);
+                continue;
+            }
             match self.names.find(&address, attempt, now.monotonic_ns) {
                 // The connection stays due.
                 Found::Pending { .. } => continue,

@@ -3,6 +3,8 @@
 //! Of two members, the one with the higher id connects to the one with the lower id. So two members share one connection, and a joining node needs to know
 //! the others' addresses while none of them needs to know its address beforehand. A member's address comes from the configuration, and from the member itself
 //! when it connects.
+//!
+//! A member that has got a new address would wait for ever. So it also connects to those with higher ids, rarely, while they do not connect to it.
 
 use sequencer_protocol::{Hello, Role};
 use sequencer_wire::mutations::{self, Bug};
@@ -10,6 +12,8 @@ use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
 
 /// Shortest and longest delay between two attempts, in ns. The limit is low, so that a returning member or network is used without delay.
 const RETRY_NS: std::ops::RangeInclusive<u64> = 10_000_000..=250_000_000;
+/// Delay between two attempts to connect to a higher id. If both connect at once, each may close the connection that the other has kept.
+const UPWARDS_NS: u64 = 2_000_000_000;
 
 struct Known {
     id: NodeId,
@@ -86,9 +90,8 @@ impl Peers {
         now_ns: u64,
         is_unneeded: impl Fn(NodeId) -> bool,
     ) -> impl Iterator<Item = Due<'_>> {
-        let due = self.known.iter().filter(move |known| {
-            known.id < self.own && now_ns >= known.next_try_ns && !is_unneeded(known.id)
-        });
+        let due =
+            self.known.iter().filter(move |known| now_ns >= known.next_try_ns && !is_unneeded(known.id));
         due.map(|known| Due { id: known.id, address: &known.address, attempt: known.attempts as usize })
     }
 
@@ -98,6 +101,7 @@ impl Peers {
             let is_bounded = !mutations::is_active(Bug::DialEverMoreRarely);
             let longest_ns = if is_bounded { *RETRY_NS.end() } else { u64::MAX };
             let wait_ns = (RETRY_NS.start() << known.attempts.min(16)).min(longest_ns);
+            let wait_ns = if known.id > self.own { wait_ns.max(UPWARDS_NS) } else { wait_ns };
             known.next_try_ns = now_ns + wait_ns;
             known.attempts = known.attempts.wrapping_add(1);
         }
@@ -138,12 +142,15 @@ mod tests {
     }
 
     fn due(peers: &Peers, now_ns: u64) -> Vec<u32> {
-        peers.due(now_ns, |_| false).map(|due| due.id.0).collect()
+        peers.due(now_ns, |id| id > peers.own).map(|due| due.id.0).collect()
     }
 
     #[test]
     fn the_higher_id_connects_to_the_lower() {
-        assert!(due(&peers(1), 0).is_empty());
+        let mut lowest = peers(1);
+        lowest.tried(NodeId(2), 0);
+        let upwards = |now_ns| lowest.due(now_ns, |id| id == NodeId(3)).count();
+        assert_eq!((upwards(1999 * MS), upwards(2000 * MS)), (0, 1));
         assert_eq!(due(&peers(3), 0), [1, 2]);
         let there: Vec<_> = peers(3).due(0, |id| id == NodeId(1)).map(|due| due.id.0).collect();
         assert_eq!(there, [2]);
@@ -154,7 +161,7 @@ mod tests {
         let mut peers = peers(2);
         let (mut now_ns, mut waits) = (0, Vec::new());
         for attempt in 0..100 {
-            let found: Vec<_> = peers.due(now_ns, |_| false).map(|due| due.attempt).collect();
+            let found: Vec<_> = peers.due(now_ns, |id| id == NodeId(3)).map(|due| due.attempt).collect();
             assert_eq!(found, [attempt]);
             peers.tried(NodeId(1), now_ns);
             let next = (now_ns..).step_by(MS as usize).find(|now| !due(&peers, *now).is_empty());
