@@ -62,6 +62,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
         },
         "retention": {
             "floor": 0,
+            "keep_bytes": 0,
             "holder": None,
             "archived": None,
             "stores": [],

@@ -60,6 +60,11 @@ class Mender:
         return bool(self._archiver.trouble)
 
     @property
+    def is_restorable(self) -> bool:
+        """Whether its last check found that a cluster can be restored from it."""
+        return self._archiver.is_restorable
+
+    @property
     def share(self) -> Share:
         """Whether the shared hold stands for the store."""
         return self._archiver.share

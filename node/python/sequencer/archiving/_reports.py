@@ -2,6 +2,8 @@
 
 Below cluster version 4, the stores share one hold, and a report names the log that all of them have. The refusals of
 the leader show which kind of report it takes. `_share` says which archivers may move or release the shared hold.
+
+Invariant: behind its first report, the hold of a store moves forward only while a cluster can be restored from it.
 """
 
 import logging
@@ -40,6 +42,10 @@ class HeldStore(Protocol):
     @property
     def is_failing(self) -> bool:
         """Whether the store takes nothing at the moment."""
+
+    @property
+    def is_restorable(self) -> bool:
+        """Whether its last check found that a cluster can be restored from it."""
 
     @property
     def share(self) -> Share:
@@ -171,6 +177,8 @@ class ArchiveReports:
                 is_new = span.first != hold.reported_first and span.end != hold.needed
                 # A fence takes a store without log for a new one, which cannot have lost a replacement.
                 is_allowed = is_unfenced or span.first < span.end
+                # A first report cannot wait for a check, for the same reason.
+                is_allowed &= store.is_restorable or not span.first < hold.needed < span.end
                 if is_allowed and (is_new or span.end - hold.needed >= self._report_bytes):
                     self._ask(
                         hold, kind, stored_body(store.name, *span), partial(self._on_stored, hold, span)

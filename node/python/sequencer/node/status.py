@@ -219,6 +219,9 @@ class Retention(Struct, frozen=True, kw_only=True):
     """Retention of the log."""
 
     floor: Annotated[int, Meta(description="Trim floor: the log before this position may be deleted.")] = 0
+    keep_bytes: Annotated[
+        int, Meta(description="Log that this node keeps when it leads, unless a hold needs more; 0 for all.")
+    ] = 0
     archived: Annotated[
         int | None,
         Meta(description="End of the part that all object stores contain; null if the log is not copied."),

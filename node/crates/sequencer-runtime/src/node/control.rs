@@ -88,7 +88,7 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
     hot: &mut Hot<N, D>,
     now: Now,
 ) -> Result<(), ReplicaError> {
-    let Hot { replica, answers, links, shares, queries, samples, config, .. } = hot;
+    let Hot { replica, answers, links, shares, queries, samples, config, disk, .. } = hot;
     // The caller may have stopped waiting for the reply; the command takes effect anyway.
     let tell = |json: Vec<u8>| {
         let _gone = reply.try_send(json);
@@ -184,7 +184,7 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
             return Ok(());
         }
         Do::TakeSamples {} => {
-            tell(samples.take(replica.core(), &config.limits, now).to_string().into_bytes());
+            tell(samples.take(replica.core(), &config.limits, disk.0, now).to_string().into_bytes());
             return Ok(());
         }
         Do::Finalize { version } => {
@@ -371,7 +371,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
             },
             "is_filling": retention::is_disk_filling(&config.limits, core, disk.0),
         },
-        "retention": retention::status(core),
+        "retention": retention::status(&config.limits, core, disk.0),
         "unverified": replica.unverified().map(|part| json!({"start": part.start, "end": part.end})),
         "sessions": core.ledger().session_count(),
         "connections": links.iter().map(|(_, link)| link).filter(is_client).count(),

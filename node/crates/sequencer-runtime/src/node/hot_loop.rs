@@ -434,7 +434,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
 
     /// Trims frames beyond the configured retention, unless something else still needs them.
     fn retain(&mut self, now: Now) {
-        let keep_bytes = self.config.limits.retain_bytes;
+        let keep_bytes = super::retention::keep_bytes(&self.config.limits, self.replica.core(), self.disk.0);
         if keep_bytes == 0 || !self.replica.core().admits() {
             return;
         }

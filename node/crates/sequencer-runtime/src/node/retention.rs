@@ -1,13 +1,27 @@
 //! Retention part of a node's status: the hold that keeps the log from being trimmed, and whether the log will outgrow the disk.
 
 use sequencer_core::{Core, Holder, ReaderEntry, Restore};
-use sequencer_wire::{PinId, Position};
+use sequencer_wire::{ClusterVersion, PinId, Position};
 use serde_json::{Value, json};
 
 use crate::node::config::Limits;
 
+/// Committed log that the leader keeps when it trims; 0 if it does not trim.
+///
+/// Without `retain_bytes`, that is a third of the room for the log, once stores have a copy. The rest is for the time in which a holder is away.
+pub(crate) fn keep_bytes(limits: &Limits, core: &Core, free_bytes: u64) -> u64 {
+    let (ledger, status) = (core.ledger(), core.status());
+    // Archivers of earlier releases also report log from which no cluster can be restored.
+    let is_stored = ledger.version() >= ClusterVersion::FENCE && !ledger.retention().stores.is_empty();
+    if limits.retain_bytes > 0 || !is_stored {
+        return limits.retain_bytes;
+    }
+    let all_bytes = free_bytes.saturating_add(status.end.position.0 - status.log_start.0);
+    (all_bytes.saturating_sub(limits.reserve_bytes) / 3).max(1)
+}
+
 /// The trim floor, and the oldest hold.
-pub(crate) fn status(core: &Core) -> Value {
+pub(crate) fn status(limits: &Limits, core: &Core, free_bytes: u64) -> Value {
     let holder = core.oldest_hold().map(|(position, holder)| {
         let (kind, id) = match holder {
             Holder::Snapshot => ("snapshot", 0),
@@ -30,6 +44,7 @@ pub(crate) fn status(core: &Core) -> Value {
     let retention = core.ledger().retention();
     json!({
         "floor": core.trim_floor(),
+        "keep_bytes": keep_bytes(limits, core, free_bytes),
         "archived": retention.archive_end(),
         "stores": retention.stores,
         "restores": restores(core),
@@ -86,13 +101,14 @@ pub(crate) fn is_disk_filling(limits: &Limits, core: &Core, free_bytes: u64) -> 
     let status = core.status();
     let stored_bytes = status.end.position.0 - status.log_start.0;
     let room_bytes = free_bytes.saturating_sub(limits.reserve_bytes);
-    room_bytes < stored_bytes / 2 && may_grow_bytes(limits, core) > room_bytes
+    room_bytes < stored_bytes / 2 && may_grow_bytes(limits, core, free_bytes) > room_bytes
 }
 
 /// Bytes by which the log will grow until trims limit its size.
-pub(crate) fn may_grow_bytes(limits: &Limits, core: &Core) -> u64 {
+pub(crate) fn may_grow_bytes(limits: &Limits, core: &Core, free_bytes: u64) -> u64 {
     let status = core.status();
-    growth_bytes(limits, status.end.position.0 - status.log_start.0, held_bytes(core))
+    let limits = Limits { retain_bytes: keep_bytes(limits, core, free_bytes), ..*limits };
+    growth_bytes(&limits, status.end.position.0 - status.log_start.0, held_bytes(core))
 }
 
 fn growth_bytes(limits: &Limits, stored_bytes: u64, held_bytes: u64) -> u64 {

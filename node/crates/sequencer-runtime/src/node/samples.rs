@@ -35,7 +35,7 @@ impl Samples {
     }
 
     /// Returns the evidence as JSON, and forgets the samples.
-    pub(crate) fn take(&mut self, core: &Core, limits: &Limits, now: Now) -> Value {
+    pub(crate) fn take(&mut self, core: &Core, limits: &Limits, free_bytes: u64, now: Now) -> Value {
         let describe = |((service, _), Sample { data, arrived_ns, log })| {
             let age_s = now.monotonic_ns.saturating_sub(arrived_ns) as f64 / 1e9;
             json!({"service": service, "data": data, "age_s": age_s, "time_ns": log.0, "commit": log.1})
@@ -45,7 +45,7 @@ impl Samples {
         json!({
             "samples": std::mem::take(&mut self.0).into_iter().map(describe).collect::<Value>(),
             "inputs": core.arrivals().filter(|(.., last)| *last < end).collect::<Vec<_>>(),
-            "log_may_grow_bytes": retention::may_grow_bytes(limits, core),
+            "log_may_grow_bytes": retention::may_grow_bytes(limits, core, free_bytes),
         })
     }
 }

@@ -144,7 +144,7 @@ class Advice:
 
         runs = f"Check that pod {self.owner.cluster.name}-backup-0 runs"
         return {
-            _disks.SET_LIMIT: "Set `spec.log.retainBytes`, so that the leader trims the log that nobody holds.",
+            _disks.SET_LIMIT: "Set `spec.backup` or `spec.log.retainBytes`, so that the leader trims the log.",
             _disks.CHECK_ARCHIVER: f"{runs}.",
             _disks.CHECK_STORE: f"{runs}, and reaches this store.",
             _disks.START_ARCHIVER: "To let the archive keep this log instead, set `spec.backup`.",

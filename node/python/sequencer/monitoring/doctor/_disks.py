@@ -14,7 +14,9 @@ from sequencer.node.status import Holder, MemberRole, NodeStatus, Role
 from sequencer.performance.values import VerdictKind
 
 # The plugin for kubectl replaces these steps, because the operator manages the settings and the archiver.
-SET_LIMIT: Final = Step("Set `limits.retain_bytes`, so that the leader trims the log that nobody holds.")
+SET_LIMIT: Final = Step(
+    "Set up a backup, or set `limits.retain_bytes`, so that the leader trims the log that nobody holds."
+)
 CHECK_ARCHIVER: Final = Step("Check that {command} runs.", "backup archiver")
 CHECK_STORE: Final = Step("Check that {command} runs, and reaches this store.", "backup archiver")
 START_ARCHIVER: Final = Step(
@@ -87,16 +89,20 @@ def _space_advice(seen: Observations, newest: NodeStatus) -> list[tuple[Step, ..
         lines.append((refuses, transfer))
     if (holder := newest.retention.holder) is not None:
         lines.append((Step(_holds(holder)), *_release_steps(holder)))
-    if newest.process is None or newest.process.retain_bytes == 0:
+    if not _limit(newest):
         lines.append((SET_LIMIT,))
     return lines
+
+
+def _limit(node: NodeStatus) -> int:
+    return node.retention.keep_bytes or (0 if node.process is None else node.process.retain_bytes)
 
 
 def _growth(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
     """Compare the size of the log with its limit."""
     if newest.process is None:
         return
-    limit, holder = newest.process.retain_bytes, newest.retention.holder
+    limit, holder = _limit(newest), newest.retention.holder
     stored = f"The log takes {size_text(newest.positions.end - newest.positions.start)}"
     held = "" if holder is None else f" {_holds(holder)}"
     if limit == 0:
