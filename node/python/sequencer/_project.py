@@ -26,7 +26,7 @@ PROJECT_FILE: Final = Path("pyproject.toml")
 _SPEC_FIELDS: Final = frozenset(schemas()["StateMachineService"]["properties"]["spec"]["properties"])
 _OF_MACHINES: Final = {"agree", "badInput", "clientSchemas", "entrypoints", "start"}
 _FIELDS: Final[Mapping[str, Collection[str]]] = {
-    "services": _SPEC_FIELDS - {"config", "network"},
+    "services": _SPEC_FIELDS - {"config", "network"} | {"rate"},
     "gateways": _SPEC_FIELDS - _OF_MACHINES | {"entrypoint"},
     "readers": _SPEC_FIELDS - _OF_MACHINES - {"network"} | {"entrypoint", "needs"},
     "programs": {"command", "env", "needs", "port"},

@@ -169,10 +169,11 @@ def test_the_reference_has_each_code_with_its_status():
 
 
 def test_manifests_deploy_it_with_an_identity_of_its_own():
-    found = {
-        one["kind"]: one["spec"]
-        for one in yaml.safe_load_all(project_manifests("a:1", with_cluster=True).text)
-    }
+    assert any('"publish":[101,106]' in one for one in project_manifests("a:1").notes)
+    Path("pyproject.toml").write_text(
+        Path("pyproject.toml").read_text() + "[tool.sequencer.cluster]\nbackup = false"
+    )
+    found = {one["kind"]: one["spec"] for one in yaml.safe_load_all(project_manifests("a:1").text)}
     (identity,) = SequencerClusterSpec.model_validate(found["SequencerCluster"], extra="forbid").identities
     assert (identity.name, identity.publish, identity.ask, identity.groups) == (
         "api",
@@ -187,7 +188,6 @@ def test_manifests_deploy_it_with_an_identity_of_its_own():
         == found["PodDisruptionBudget"]["selector"]["matchLabels"]
         == pod["metadata"]["labels"]
     )
-    assert any('"publish":[101,106]' in one for one in project_manifests("a:1").notes)
     Path("pyproject.toml").write_text(SERVICE + re.sub("tokens = .*", "", GATEWAY) + ROUTES)
     text, notes = project_manifests("a:1")
     assert "Deployment" not in text

@@ -161,13 +161,48 @@ def test_the_second_deployment_differs_only_in_what_has_changed(printed):
 
 def test_the_cluster_and_secrets_are_there_on_request(printed):
     add("services.door", DOOR + "envFrom = [{configMapRef = {name = 'a'}}, {secretRef = {name = 'b'}}]")
+    expect(printed("--with-cluster", code=ExitCode.CONFIGURATION).err)
+    add("cluster", "backup = {}")
+    printed(code=ExitCode.CONFIGURATION)
+    edit("backup = {}", "backup = false")
     found = specs(printed("--with-cluster", "--cluster", "books", "--secret", "b", "--secret", "c").out)
     secrets = [{"secretRef": {"name": name}} for name in "bc"]
     assert (found["books"], found["door"]["clusterRef"]) == ({}, "books")
     assert found["cash-book"]["envFrom"] == secrets
     assert found["door"]["envFrom"] == [{"configMapRef": {"name": "a"}}, *secrets]
-    add("cluster", "replicas = 1")
+    edit("backup = false", "backup = false\nreplicas = 1")
     assert specs(printed().out)["main"] == {"replicas": 1}
+
+
+def edit(old, new):
+    Path("pyproject.toml").write_text(Path("pyproject.toml").read_text().replace(old, new))
+
+
+def test_the_code_of_a_project_gets_store_credentials_of_its_own(printed):
+    add("cluster", 'backup = {stores = ["s3://one"], credentialsSecret = "all"}')
+    expect(printed(code=ExitCode.CONFIGURATION).err)
+    edit('"all"', '"all", replicaCredentialsSecret = "some"')
+    backup = SequencerClusterSpec.model_validate(specs(printed().out)["main"]).backup
+    assert (backup.credentials_secret, backup.of_services.credentials_secret) == ("all", "some")
+
+
+def test_a_rate_sizes_memory_and_volumes_unless_a_table_does(printed):
+    add("cluster", "backup = false")
+    assert "resources" not in specs(printed().out)["cash-book"]
+    edit("rate = 1", "rate = 100\nresources.cpu = 1")
+    found = specs((said := printed()).out)
+    assert (found["cash-book"]["resources"], found["main"]) == (
+        {"cpu": 1, "memory": "19Gi"},
+        {"storage": {"size": "57Gi"}},
+    )
+    expect(said.err)
+    edit("resources.cpu = 1", "resources.memory = '30Gi'")
+    edit("backup = false", "backup = false\nstorage.type = 'Host'")
+    found = specs(printed().out)
+    assert (found["cash-book"]["resources"], found["main"]) == (
+        {"memory": "30Gi"},
+        {"storage": {"type": "Host"}},
+    )
 
 
 def add_fix(lines='dictionary = "orders.xml"', table=""):
@@ -408,7 +443,7 @@ def test_a_project_that_would_fail_on_kubernetes_is_refused(printed, table, line
         pytest.param("services.audit", 'resources = {cpus = "1"}', id="unknown resource"),
         pytest.param("services.audit", 'state = {type = "Claim"}', id="claim without size"),
         pytest.param("services.main", "", id="name of the cluster"),
-        pytest.param("cluster", "replica = 3", id="unknown field of the cluster"),
+        pytest.param("cluster", "replica = 3\nbackup = false", id="unknown field of the cluster"),
     ],
 )
 def test_a_resource_that_the_api_server_would_refuse_names_table_and_field(printed, table, line):

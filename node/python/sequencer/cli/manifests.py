@@ -41,7 +41,7 @@ def manifests(
     Each service, gateway and reader that pyproject.toml lists becomes one resource. The command imports their classes,
     and adds the kind, the names that start together, the schemas that clients send, and the port of a gateway.
 
-    Example: sequencer manifests --image registry.example.com/ledger:1 --with-cluster
+    Example: sequencer manifests --image registry.example.com/ledger:1 > kubernetes.yaml
     """
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.local.manifests import project_manifests

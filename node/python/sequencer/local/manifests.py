@@ -43,6 +43,7 @@ from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_clie
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local._http_manifests import http_resources
 from sequencer.local._manifest_secrets import refuse_secrets, without_default_secrets
+from sequencer.local._manifest_sizes import cluster_sizes, service_sizes
 from sequencer.local._resource_check import check_resource, with_quantities
 from sequencer.local._toml_text import toml_text
 from sequencer.local._yaml_text import Commented, yaml_text
@@ -70,7 +71,7 @@ _PORTS: Final = range(1024, 65536)
 """Ports that a pod without privileges may open."""
 _METRICS_PORT: Final = 9464
 _TABLES: Final = list[dict[str, Any]]
-_NOT_IN_SPEC: Final = {"config", "configFile", "entrypoint", "needs", "network"}
+_NOT_IN_SPEC: Final = {"config", "configFile", "entrypoint", "needs", "network", "rate"}
 """Fields of a table that reach the spec in another form, or not at all."""
 
 
@@ -110,7 +111,9 @@ def project_manifests(
         given = table.read("identities", _TABLES, list[dict[str, Any]]()) if identities else []
         added = [one for one in identities if all(one["name"] != it.get("name") for it in given)]
         more = {"identities": [*given, *added]} if added else {}
-        resources.append(_resource("SequencerCluster", table, {**table.table, **more}))
+        resources.append(
+            _resource("SequencerCluster", table, _with_backup(table) | cluster_sizes(project, table) | more)
+        )
     elif identities:
         text = ", ".join(msgspec.json.encode(one).decode() for one in identities)
         notes.append(
@@ -191,6 +194,22 @@ def _check_image(image: str) -> None:
         )
 
 
+def _with_backup(cluster: Entry) -> dict[str, object]:
+    """Return the fields of the cluster's table, which must decide on a backup."""
+    backup: dict[str, Any] | bool = cluster.read("backup", dict[str, Any] | bool, default=True)
+    if backup is True or backup == {}:
+        raise cluster.error(
+            "without a backup, the log fills the disks, and is lost with them. Add "
+            'backup.stores = ["s3://bucket/folder"] to this table, or backup = false for a trial.'
+        )
+    if backup and "credentialsSecret" in backup and "replicaCredentialsSecret" not in backup:
+        raise cluster.error(
+            "your code would get the credentials that can delete the stored log. Add backup.replicaCredentialsSecret, "
+            "with the name of a Secret for an account that cannot; the same name accepts that risk."
+        )
+    return {key: value for key, value in cluster.table.items() if backup or key != "backup"}
+
+
 def _client_schemas(project: Project, machines: dict[str, Machines]) -> dict[str, SchemaChoice]:
     uses = {}
     for entry in project.services:
@@ -223,6 +242,7 @@ def _machine_fields(
     return {
         "version": entry.version,
         "clientSchemas": [Commented(schema, names.get(schema, "")) for schema in choice.chosen],
+        **service_sizes(entry, machines, notes),
     }
 
 

@@ -1,0 +1,49 @@
+"""Sizes the memory of a service and the volumes of the members from `rate`, the messages per second on average.
+
+The figures are those of the scaffold's transfers, with a margin. A size that a table states itself stays.
+"""
+
+import math
+from typing import Annotated, Any, Final
+
+from msgspec import Meta
+
+from sequencer._project import PROJECT_FILE, Entry, Project
+from sequencer.service.machine_loader import Machines, python_machines
+
+KEY_BYTES: Final = 320
+"""Memory for one key with its answer."""
+LOG_BYTES: Final = 700
+"""Log for one message with its outputs."""
+_LOG_S: Final = 10 * 86_400
+"""The nodes keep a third of this, so a disk lasts six more days without a trim."""
+_DEFAULT_VOLUME_GIB: Final = 50
+_GIB: Final = 1 << 30
+
+
+def service_sizes(entry: Entry, machines: Machines, notes: list[str]) -> dict[str, object]:
+    """Return the fields that give the replicas of a service room for the keys of its requests."""
+    lifetimes_ns = [once.keep_ns for one in python_machines(machines) for once in one._spec.once.values()]
+    keys_gib = _rate(entry) * max(lifetimes_ns, default=0) / 1e9 * KEY_BYTES / _GIB
+    resources: dict[str, Any] = entry.read("resources", dict[str, Any], {})
+    if keys_gib > 1 and "state" not in entry.table:
+        notes.append(
+            f"The snapshots of {entry.name} would fill the disks of the Kubernetes nodes. Add state = {{type = "
+            f'"Claim", size = "{math.ceil(4 * keys_gib)}Gi"}} to its table in {PROJECT_FILE}.'
+        )
+    # The default of 512Mi has room for this much.
+    if keys_gib <= 0.25 or "memory" in resources:
+        return {}
+    return {"resources": resources | {"memory": f"{math.ceil(keys_gib + 0.25)}Gi"}}
+
+
+def cluster_sizes(project: Project, table: Entry) -> dict[str, object]:
+    """Return the fields that give the members room for the messages of all services."""
+    storage: dict[str, Any] = table.read("storage", dict[str, Any], {})
+    gib = math.ceil(sum(map(_rate, project.services)) * _LOG_S * LOG_BYTES / _GIB)
+    is_stated = storage.get("type") == "Host" or not storage.keys().isdisjoint({"size", "path"})
+    return {} if is_stated or gib <= _DEFAULT_VOLUME_GIB else {"storage": storage | {"size": f"{gib}Gi"}}
+
+
+def _rate(entry: Entry) -> float:
+    return entry.read("rate", Annotated[float, Meta(ge=0, le=10_000_000)], 0.0)
