@@ -470,12 +470,12 @@ spec:
                 description: Storage of each member's log.
                 properties:
                   type:
-                    description: Storage type.
+                    description: Storage type. Without this field, an existing cluster keeps `status.storage`, and a new one
+                      gets `Claim`, or `Host` with a `path` of its own.
                     enum:
                     - Host
                     - Claim
                     type: string
-                    default: Host
                   path:
                     default: /var/lib/sequencer
                     description: 'With type `Host`: directory on the Kubernetes node. Each member uses a subdirectory.'
@@ -487,7 +487,7 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|Ki|Mi|Gi|Ti)?$
                     x-kubernetes-int-or-string: true
                     description: 'With type `Claim`: minimum size of each volume, in bytes. Smaller volumes grow if their
-                      storage class allows it; none shrinks.'
+                      storage class allows it; none shrinks. Without this field, new volumes have 50Gi.'
                   className:
                     maxLength: 253
                     minLength: 1
@@ -495,15 +495,9 @@ spec:
                     description: 'With type `Claim`: storage class; empty selects the default class.'
                 type: object
                 x-kubernetes-validations:
-                - message: storage.size is required if storage.type is Claim
-                  rule: self.type != 'Claim' || has(self.size)
                 - message: storage.size and storage.className require storage.type Claim
-                  rule: self.type != 'Host' || (!has(self.size) && !has(self.className))
-                - message: 'storage is immutable, except for its size: create a new cluster'
-                  rule: self.type == oldSelf.type && self.path == oldSelf.path && has(self.className) == has(oldSelf.className)
-                    && (!has(self.className) || self.className == oldSelf.className)
+                  rule: '!has(self.type) || self.type != ''Host'' || (!has(self.size) && !has(self.className))'
                 default:
-                  type: Host
                   path: /var/lib/sequencer
               consensus:
                 description: Raft timeouts.
@@ -562,14 +556,15 @@ spec:
                       rule: self == oldSelf
                   reserveBytes:
                     default: 1073741824
-                    description: Free disk space, in bytes, below which the cluster refuses new messages.
+                    description: Free disk space, in bytes, below which the cluster refuses new messages. With the default,
+                      a member on the disk of its kubelet adds the space at which that evicts pods.
                     maximum: 1125899906842624
                     minimum: 0
                     type: integer
                   retainBytes:
                     default: 0
-                    description: Committed log to keep, in bytes. The leader trims older parts that no service or reader needs;
-                      0 disables it.
+                    description: Committed log to keep, in bytes. The leader trims older parts that no service or reader needs.
+                      With 0, it trims only what `backup` has, and keeps a third of the room on its disk.
                     maximum: 1125899906842624
                     minimum: 0
                     type: integer
@@ -600,6 +595,12 @@ spec:
                     description: Secret whose keys become environment variables of the pods, such as `AWS_ACCESS_KEY_ID`.
                       Not needed if the provider identifies the pods. If its content changes, the archiver and the replicas
                       restart one by one.
+                  replicaCredentialsSecret:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    description: Secret that replicas, gateways, readers and drills get instead. They run your code, and need
+                      not delete log.
                   everyBytes:
                     default: 1073741824
                     description: Amount of log between two stored snapshots of a service, in bytes.
@@ -816,7 +817,7 @@ spec:
             - message: bootstrap.restore reads from the object stores in backup.stores, so set backup
               rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.backup)'
             - message: pod.userId Auto requires storage.type Claim, since a directory of the host needs a known owner
-              rule: string(self.pod.userId) != 'Auto' || self.storage.type == 'Claim'
+              rule: string(self.pod.userId) != 'Auto' || !has(self.storage.type) || self.storage.type == 'Claim'
             - message: 'idle Spin needs a dedicated core: set resources.cpu to a whole number'
               rule: self.idle != 'Spin' || string(self.resources.cpu).matches('^[1-9][0-9]*$')
             - message: network.external admits only programs with a certificate, so it excludes tls.mode Disabled and tls.plainPrograms
@@ -856,7 +857,6 @@ spec:
                 memory: 512Mi
               storage:
                 path: /var/lib/sequencer
-                type: Host
               consensus:
                 electionTimeoutMs: 1000
                 heartbeatMs: 100
@@ -889,6 +889,12 @@ spec:
                 description: Image of the members. During an upgrade it is the previous one, until all members have the new
                   one.
                 type: string
+              storage:
+                enum:
+                - Host
+                - Claim
+                type: string
+                description: Type of the members' storage.
               phase:
                 description: State of the members in one word. The condition `Ready` also says whether they match the resource.
                 enum:
@@ -1473,6 +1479,13 @@ spec:
         - message: metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are named
             after it
           rule: (has(self.status) && has(self.status.phase)) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - message: 'storage is immutable, except for its size: create a new cluster'
+          rule: (self.spec.storage.path == oldSelf.spec.storage.path && has(self.spec.storage.className) == has(oldSelf.spec.storage.className)
+            && (!has(self.spec.storage.className) || self.spec.storage.className == oldSelf.spec.storage.className) && (!has(self.spec.storage.type)
+            || !has(oldSelf.spec.storage.type) || self.spec.storage.type == oldSelf.spec.storage.type) && (!has(self.spec.storage.type)
+            || !has(oldSelf.status) || !has(oldSelf.status.storage) || self.spec.storage.type == oldSelf.status.storage))
+            || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(one, one.reason
+            in ['NoStorageClass', 'DataMissing']))
         - message: bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start of
             a new cluster; a secondary takes over with replace true and prepareOnly false, and never goes back
           rule: '!has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore)

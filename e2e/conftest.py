@@ -15,14 +15,14 @@ import pytest
 from support.processes.cluster import show
 
 from e2e.bring_up import PREPARED, cluster_for_tests
-from e2e.cluster import Kubectl, KubeNode, Provider, choose_provider, programs
+from e2e.cluster import Kubectl, KubeNode, Provider, choose_provider, programs, until
 from e2e.cluster.cache import REPOSITORY
 from e2e.evidence import collect
 from e2e.exchange import NAMESPACE as EXCHANGE_NAMESPACE
 from e2e.exchange import READY_S, Exchange
 from e2e.installation import NAMESPACE as OPERATOR_NAMESPACE
 from e2e.installation import Installation
-from e2e.namespaces import Namespace, new_namespace
+from e2e.namespaces import POD_WAIT_S, Namespace, new_namespace
 from e2e.object_store import ObjectStorage
 
 FAILURES = REPOSITORY / ".cache" / "e2e-failures"
@@ -127,6 +127,31 @@ def place_of_exchange(
     yield place
     _keep_evidence(request, place, provider, say)
     kubectl.run("delete", "namespace", place.name, "--ignore-not-found", "--wait=false")
+
+
+@pytest.fixture
+def first_nodes(
+    provider: Provider, kubectl: Kubectl, operator: Installation, kube_nodes: list[KubeNode]
+) -> Iterator[dict[str, KubeNode]]:
+    """Return the nodes by name, and give later tests these names and addresses again."""
+    yield {one.name: one for one in kube_nodes}
+    registered = kubectl.run("get", "nodes", "--output=name").split()
+    for first, current in zip(kube_nodes, provider.nodes(), strict=True):
+        if current != first or f"node/{first.name}" not in registered:
+            provider.replace_node(first.number)
+        if current != first:
+            kubectl.run("delete", "node", current.name, "--ignore-not-found")
+
+    def are_back() -> bool:
+        rows = [line.split()[:2] for line in kubectl.run("get", "nodes", "--no-headers").splitlines()]
+        return all([one.name, "Ready"] in rows for one in kube_nodes)
+
+    for one in kube_nodes:
+        if f"node/{one.name}" in registered:
+            kubectl.run("uncordon", one.name)
+    until("the first nodes are back", are_back, limit_s=POD_WAIT_S, look="See `kubectl get nodes`.")
+    # The operator's pod may have been on a node that is gone.
+    operator.wait_for_another(operator.kill())
 
 
 @pytest.fixture

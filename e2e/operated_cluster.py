@@ -26,6 +26,8 @@ SMALL: dict[str, Any] = {
     "resources": {"cpu": "400m", "memory": "256Mi"},
     "log": {"segmentBytes": 4 << 20, "reserveBytes": 64 << 20},
     "terminationGraceSeconds": 10,
+    # Many tests read or empty these folders. `storage={}` gives the default, which is volumes.
+    "storage": {"type": "Host"},
 }
 """Fields of the specification in which tests differ from the defaults."""
 

@@ -17,7 +17,8 @@ from e2e.workstation import REGISTRY, workstation
 IMAGE = f"{REGISTRY}/ledger:1"
 DEPLOY = f"""
 docker build --build-arg BASE_IMAGE={REGISTRY}/sequencer-node:{version("sequencer-node")} --tag {IMAGE} --push .
-sequencer manifests --image {IMAGE} --with-cluster | kubectl apply -f -
+printf '[tool.sequencer.cluster]\\nbackup = false\\n' >> pyproject.toml
+sequencer manifests --image {IMAGE} | kubectl apply -f -
 kubectl wait --for=condition=Ready sms/ledger --timeout=5m
 kubectl rollout status deployment/api --timeout=5m
 """

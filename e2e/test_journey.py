@@ -44,6 +44,7 @@ def test_install_apply_upgrade_promote_and_restore(namespace, storage, provider,
                 "image": load_released(provider),
                 "backup": storage.backup,
                 "deletionPolicy": "SnapshotThenDelete",
+                "storage": None,
             }
             apply("minimal.yaml", SMALL | own)
             first = {"image": banks.bank_image(1, is_released=True), "version": 1, "canary": None}
@@ -57,7 +58,7 @@ def test_install_apply_upgrade_promote_and_restore(namespace, storage, provider,
             before = pods()
             say("upgrading the operator")
         # Once the new operator has seen a change of each resource, it has judged all pods.
-        resource.patch({"upgrade": {"finalize": "Manual"}})
+        resource.patch({"upgrade": {"finalize": "Manual"}, "storage": {"type": None}})
         bank.resource.patch({"canary": {"approval": "Manual", "minSeconds": 1}})
         for one in (resource, bank.resource):
             one.wait_for("Ready")
@@ -74,6 +75,8 @@ def test_install_apply_upgrade_promote_and_restore(namespace, storage, provider,
             lambda: resource.status()["versions"]["finalized"] == _native.CLUSTER_VERSION,
         )
 
+        assert (resource.status()["storage"], namespace.run("get", "pvc", "--output=name")) == ("Host", "")
+
         say("promoting version 2 of the service, on this build")
         canary = {"minMessages": 20, "minSeconds": 1, "gates": None}
         apply("canary.yaml", banks.SMALL | {"image": banks.bank_image(2), "canary": canary})
@@ -86,9 +89,8 @@ def test_install_apply_upgrade_promote_and_restore(namespace, storage, provider,
     resource.wait_for_condition("BackupReady", "True")
     bank.resource.delete()
     resource.delete()
-    found = new_cluster(
-        namespace, replicas=1, backup=storage.backup, bootstrap={"restore": {"cluster": cluster.name}}
-    )
+    bootstrap = {"restore": {"cluster": cluster.name}}
+    found = new_cluster(namespace, replicas=1, storage={}, backup=storage.backup, bootstrap=bootstrap)
     bank = banks.Bank(found, bank.balance)
     bank.apply(2)
     bank.answers(2)

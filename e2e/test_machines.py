@@ -9,14 +9,12 @@ The object store runs on one of the nodes, so it begins empty again at the end.
 
 import json
 import time
-from collections.abc import Iterator
 
 import pytest
 from support.processes.cluster import show
 
 from e2e.bank import GATEWAY, SMALL, Bank, load_banks
-from e2e.cluster import ClusterError, Kubectl, KubeNode, Provider, until
-from e2e.installation import Installation
+from e2e.cluster import ClusterError, KubeNode, Provider, until
 from e2e.namespaces import POD_WAIT_S, Namespace
 from e2e.object_store import ObjectStorage
 from e2e.operated_cluster import OperatedCluster, Resource, new_cluster
@@ -26,31 +24,6 @@ pytestmark = [pytest.mark.alone, pytest.mark.soak, pytest.mark.docker]
 
 STEP_S = 2 * POD_WAIT_S
 """Kubernetes takes a minute to collect the pods of a deleted node, among which the operator may be."""
-
-
-@pytest.fixture
-def first_nodes(
-    provider: Provider, kubectl: Kubectl, operator: Installation, kube_nodes: list[KubeNode]
-) -> Iterator[dict[str, KubeNode]]:
-    """Return the nodes by name, and give later tests these names and addresses again."""
-    yield {one.name: one for one in kube_nodes}
-    registered = kubectl.run("get", "nodes", "--output=name").split()
-    for first, current in zip(kube_nodes, provider.nodes(), strict=True):
-        if current != first or f"node/{first.name}" not in registered:
-            provider.replace_node(first.number)
-        if current != first:
-            kubectl.run("delete", "node", current.name, "--ignore-not-found")
-
-    def are_back() -> bool:
-        rows = [line.split()[:2] for line in kubectl.run("get", "nodes", "--no-headers").splitlines()]
-        return all([one.name, "Ready"] in rows for one in kube_nodes)
-
-    for one in kube_nodes:
-        if f"node/{one.name}" in registered:
-            kubectl.run("uncordon", one.name)
-    until("the first nodes are back", are_back, limit_s=POD_WAIT_S, look="See `kubectl get nodes`.")
-    # The operator's pod may have been on a node that is gone.
-    operator.wait_for_another(operator.kill())
 
 
 def test_all_kubernetes_nodes_are_replaced_under_load(

@@ -17,10 +17,8 @@ pytestmark = pytest.mark.alone
 UNSEEN = {
     # The tests run no cert-manager.
     "certificates": "list create patch delete",
-    # A service loses its drills, its second replica or its port; a cluster with volumes is deleted with its data.
-    **dict.fromkeys(("cronjobs", "poddisruptionbudgets", "services", "persistentvolumeclaims"), "delete"),
-    # The Kubernetes node of a local volume is deleted.
-    "persistentvolumes": "get patch",
+    # A service loses its drills, its second replica or its port.
+    **dict.fromkeys(("cronjobs", "poddisruptionbudgets", "services"), "delete"),
     # Only tests of `make soak` name them.
     "serviceaccounts": "get",
     "priorityclasses": "get",

@@ -1,18 +1,22 @@
-"""A member on a persistent volume: its claim grows, and the member can still be restarted afterwards.
+"""Members on persistent volumes: they outlive the namespace and their nodes, and their claims grow.
 
 A replica whose volume is on a deleted node gets another one.
-The volume is a directory, so the tests check the requests to Kubernetes. A storage driver would enlarge the disk.
+A volume is a directory, so the tests check the requests to Kubernetes. A storage driver would enlarge the disk.
 """
 
 import json
+import shutil
 from collections.abc import Iterator
 
 import pytest
+from support.processes.load import Load
 
 from e2e.cluster import KubeNode, until
+from e2e.cluster.local.provider import LocalProvider
 from e2e.images import image_named
 from e2e.namespaces import POD_WAIT_S, Namespace
-from e2e.operated_cluster import new_cluster, new_echo
+from e2e.operated_cluster import OperatedCluster, apply_cluster, new_cluster, new_echo
+from e2e.publishing import Publishing
 
 
 @pytest.fixture
@@ -48,6 +52,74 @@ def storage_class(namespace: Namespace, kube_nodes: list[KubeNode]) -> Iterator[
     namespace.run("wait", f"pod/{name}", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s")
     yield name
     namespace.kubectl.run("delete", "storageclass,persistentvolume", name, "--wait=false")
+
+
+def wait(what, condition):
+    until(what, condition, limit_s=2 * POD_WAIT_S, look="See `kubectl describe seq,pv --all-namespaces`.")
+
+
+def volumes_of(namespace):
+    found = namespace.kubectl.get("persistentvolumes")["items"]
+    return {
+        one["metadata"]["name"] for one in found if one["spec"]["claimRef"]["namespace"] == namespace.name
+    }
+
+
+@pytest.mark.usefixtures("operator")
+def test_default_volumes_outlive_the_namespace_until_the_data_is_deleted(namespace):
+    cluster = new_cluster(namespace, replicas=1, storage={})
+    with Load(cluster, rate_per_s=100, client=cluster.client) as load:
+        load.finish("before the namespace is deleted")
+    end, volumes = cluster.wait_until_all_agree(), volumes_of(namespace)
+    namespace.kubectl.run("delete", "namespace", namespace.name)
+    namespace.kubectl.run("create", "namespace", namespace.name)
+    again = new_cluster(namespace, replicas=1, storage={}, deletionPolicy="Delete")
+    assert (again.name, volumes_of(namespace), len(volumes)) == (cluster.name, volumes, 1)
+    assert again.wait_until_all_agree() > end
+    namespace.run("annotate", "seq", "main", "sequencer.dev/confirm-delete=main")
+    again.resource.delete()
+    wait("the volume is deleted", lambda: not volumes_of(namespace))
+
+
+@pytest.mark.soak
+@pytest.mark.alone
+@pytest.mark.usefixtures("operator")
+def test_a_member_takes_its_volume_to_the_next_node_of_its_zone(namespace, provider, first_nodes):
+    cluster = new_cluster(namespace, storage={})
+    volumes, lost = volumes_of(namespace), first_nodes[cluster.kube_nodes[1]]
+    with Publishing(cluster.client()) as publishing:
+        provider.kill_node(lost.number)
+        namespace.kubectl.run("delete", "node", lost.name)
+        publishing.wait_for_more()
+        provider.replace_node(lost.number, is_renamed=True)
+        wait("it has moved", lambda: cluster.resource.status()["members"][0]["kubeNode"] != lost.name)
+        cluster.resource.wait_for("Ready", limit_s=3 * POD_WAIT_S)
+        publishing.wait_for_more()
+    now = OperatedCluster(namespace, "main")
+    assert (now.name, [*now.addresses], volumes_of(namespace)) == (cluster.name, [1, 2, 3], volumes)
+
+
+@pytest.mark.soak
+@pytest.mark.alone
+@pytest.mark.usefixtures("operator")
+def test_a_log_on_the_disk_of_a_node_stops_before_the_kubelet_evicts(
+    namespace, provider, kube_nodes, request
+):
+    if not isinstance(provider, LocalProvider):
+        pytest.skip("needs the kubelets of the provider `local`")
+    node, kubectl = kube_nodes[0], namespace.kubectl
+    request.addfinalizer(lambda: provider.evict_below(node.number, None))
+
+    def status():
+        return kubectl.get("node", node.name)["status"]
+
+    before = status()["allocatable"]
+    provider.evict_below(node.number, shutil.disk_usage(kubectl.kubeconfig).free - (900 << 20))
+    wait("the kubelet reports its limit", lambda: status()["allocatable"] != before)
+    placement = {"nodeSelector": {"kubernetes.io/hostname": node.name}}
+    resource = apply_cluster(namespace, "main", replicas=1, log={}, placement=placement)
+    assert "has reached its reserve" in resource.wait_for_condition("DisksAndClockOk", "False")["message"]
+    assert {one["type"]: one["status"] for one in status()["conditions"]}["DiskPressure"] == "False"
 
 
 @pytest.mark.usefixtures("operator")

@@ -15,6 +15,8 @@ metadata:
   namespace: exchange
 spec:
   image: localhost/sequencer-node:dev
+  # Replicas read the log in the folder of the member beside them, and that member sees at once when a gateway dies.
+  storage: {type: Host}
   # Another gateway takes over four election timeouts after the last heartbeat of the active one.
   consensus: {heartbeatMs: 50, electionTimeoutMs: 500}
 ---

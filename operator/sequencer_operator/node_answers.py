@@ -65,6 +65,7 @@ def node_facts(status: JsonObject) -> NodeFacts:
         plain_members=int(tls.get("plain_members", 0)),
         plain_programs=tuple(tls.get("plain_programs", ())),
         is_disk_low=any(map((status.get("disk") or {}).get, ("is_low", "is_full"))),
+        free_bytes=(status.get("disk") or {}).get("free_bytes"),
         is_replaced=bool(retention.get("is_replaced")),
         is_fenced=retention.get("fence") is not None,
         closed_at=retention.get("closed_at"),

@@ -49,6 +49,10 @@ _WITHOUT_OPTION = {
         "Schema ids that the code may send, separated by commas; the operator sets it from `spec.publish`. The process "
         "refuses to start if its code sends another schema. The leader enforces the permission in any case.",
     ),
+    "SEQUENCER_EVICTION": (
+        "nodes",
+        "`SIZE:FREE` in bytes, from the operator. A node whose disk has this size adds `FREE` to its reserve.",
+    ),
     "SEQUENCER_READERS_SOCKET": (
         "nodes",
         "`1` creates a socket in the data directory, for readers in other containers; see `SEQUENCER_MEMBERS_DIR`.",

@@ -58,11 +58,15 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, patch, delete]
-  # The volume of a pod that cannot be scheduled tells whether it was on a Kubernetes node that is deleted. The operator
-  # sets its reclaim policy to Retain before it gives a replica a new claim.
+  # A volume tells where its pod can run. The operator sets its reclaim policy to Retain, and reserves it for a new claim
+  # after the loss of a namespace.
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, patch]
+  # A new cluster waits for a default class.
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [list]
   # No pod is replaced while those in spec.pod are missing.
   - apiGroups: [""]
     resources: [serviceaccounts]
@@ -106,6 +110,7 @@ metadata:
   labels: {{- include "sequencer.labels" . | nindent 4 }}
 rules:
   - { apiGroups: [""], resources: [persistentvolumes], verbs: [get, patch] }
+  - { apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list] }
   - { apiGroups: [scheduling.k8s.io], resources: [priorityclasses], verbs: [get] }
   - { apiGroups: [""], resources: [nodes], verbs: [list] }
 {{- end }}

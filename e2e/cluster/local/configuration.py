@@ -2,11 +2,13 @@
 
 import json
 import os
+import sys
 from pathlib import Path
 
+from . import volumes
 from .certificates import kubeconfig_of
 from .init import Service
-from .layout import PAUSE_IMAGE, SERVICE_CIDR, Layout, node_name
+from .layout import API_PORT, PAUSE_IMAGE, SERVICE_CIDR, Layout, node_name
 
 CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 CNI_FOLDERS = ("/usr/lib/cni", "/opt/cni/bin")
@@ -72,6 +74,8 @@ def control_plane_services(layout: Layout, programs: dict[str, Path], folder: Pa
         f"--kubeconfig={kubeconfig_of(layout, 'scheduler')}",
         "--leader-elect=false",
     ]
+    server = f"https://{layout.api_address}:{API_PORT}"
+    provisioner = [sys.executable, "-P", volumes.__file__, server, str(pki), str(layout.state / "volumes")]
     return [
         # The cluster does not outlive its processes, so etcd need not sync its data to disk.
         Service("etcd", ["etcd", "--data-dir=/var/lib/etcd", "--unsafe-no-fsync"]),
@@ -79,6 +83,7 @@ def control_plane_services(layout: Layout, programs: dict[str, Path], folder: Pa
         Service("controllers", controllers),
         Service("scheduler", scheduler),
         Service("dns", [str(programs["dns"]), "-conf", str(folder / "Corefile")]),
+        Service("volumes", provisioner),
     ]
 
 
@@ -147,7 +152,7 @@ def has_exclusive_cores() -> bool:
 
 
 def _kubelet(layout: Layout, node: int) -> dict[str, object]:
-    name, address = layout.registration(node)
+    (name, address), limit = layout.registration(node), layout.eviction_limit(node)
     return {
         **({"cpuManagerPolicy": "static", "reservedSystemCPUs": "0"} if has_exclusive_cores() else {}),
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
@@ -171,7 +176,8 @@ def _kubelet(layout: Layout, node: int) -> dict[str, object]:
         "clusterDomain": "cluster.local",
         # Tests load the images, so the kubelet must not delete any of them when the disk is full.
         "imageGCHighThresholdPercent": 100,
-        "evictionHard": {"memory.available": "100Mi"},
+        "evictionHard": {"memory.available": "100Mi"}
+        | ({"nodefs.available": limit.read_text()} if limit.exists() else {}),
         "serializeImagePulls": False,
         "syncFrequency": "5s",
         "nodeStatusUpdateFrequency": "4s",

@@ -65,6 +65,10 @@ class Layout:
         """Return the file that exists while node `node` has its second name and address."""
         return self.machine_folder(node_name(node)) / "renamed"
 
+    def eviction_limit(self, node: int) -> Path:
+        """Return the file with the free bytes below which the kubelet of node `node` evicts; without it, never."""
+        return self.machine_folder(node_name(node)) / "evicts-at"
+
     def registration(self, node: int) -> tuple[str, str]:
         """Return the name and the address with which node `node` registers in Kubernetes."""
         if self.renamed_mark(node).exists():

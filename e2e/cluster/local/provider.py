@@ -15,7 +15,7 @@ from e2e.cluster.errors import ClusterError
 from e2e.cluster.provider import KubeNode
 from e2e.cluster.waiting import until
 
-from . import certificates, kube_node, registry
+from . import certificates, kube_node, registry, volumes
 from .configuration import cni_folder, control_plane_services
 from .layout import CONTROL_PLANE, NODES_MAX, Layout, node_name
 from .machine import find_machine, start_machine
@@ -139,6 +139,15 @@ class LocalProvider:
             certificates.certify_node(layout, node)
         self.start_node(node)
 
+    def evict_below(self, node: int, free_bytes: int | None) -> None:
+        """Restart a node with a kubelet that evicts pods at this much free space; never for None."""
+        file = self._checked(node).eviction_limit(node)
+        file.unlink(missing_ok=True)
+        if free_bytes is not None:
+            file.write_text(str(free_bytes))
+        self.kill_node(node)
+        self.start_node(node)
+
     def cut(self, node: int) -> None:
         """See `Provider.cut`."""
         self._set_link(node, connected=False)
@@ -190,7 +199,7 @@ class LocalProvider:
             look=logs,
         )
         subprocess.run(
-            [*kubectl, "apply", "-f", "-"], input=ACCESS, text=True, capture_output=True, check=True
+            [*kubectl, "apply", "-f", "-"], input=FIRST_OBJECTS, text=True, capture_output=True, check=True
         )
         say(f"starting {nodes} nodes")
         for node in range(1, nodes + 1):
@@ -263,11 +272,12 @@ def missing_packages() -> list[str]:
     return sorted(set(packages))
 
 
-ACCESS = json.dumps(
+FIRST_OBJECTS = json.dumps(
     {
         "apiVersion": "v1",
         "kind": "List",
         "items": [
+            volumes.STORAGE_CLASS,
             {
                 "apiVersion": "rbac.authorization.k8s.io/v1",
                 "kind": "ClusterRole",
@@ -301,4 +311,4 @@ ACCESS = json.dumps(
         ],
     }
 )
-"""Access rights of the DNS server."""
+"""The default storage class, and the access rights of the DNS server."""

@@ -39,7 +39,7 @@ class StorageType(StrEnum):
     HOST = "Host"
     """A directory of the Kubernetes node. The operator pins the member to that node."""
     CLAIM = "Claim"
-    """A persistent volume from a storage class."""
+    """A persistent volume from a storage class. It outlives the namespace, and follows its member to other nodes."""
 
 
 class Durability(StrEnum):
@@ -131,37 +131,34 @@ class Learners(Model):
 
 
 class Storage(Model):
-    """Storage of each member's log. Only `size` can change."""
+    """Storage of each member's log. Only `size` can change, unless the cluster waits for its storage."""
 
     model_config = ConfigDict(
         json_schema_extra=rules(
             rule(
-                "self.type != 'Claim' || has(self.size)", "storage.size is required if storage.type is Claim"
-            ),
-            rule(
-                "self.type != 'Host' || (!has(self.size) && !has(self.className))",
+                "!has(self.type) || self.type != 'Host' || (!has(self.size) && !has(self.className))",
                 "storage.size and storage.className require storage.type Claim",
-            ),
-            rule(
-                "self.type == oldSelf.type && self.path == oldSelf.path"
-                " && has(self.className) == has(oldSelf.className)"
-                " && (!has(self.className) || self.className == oldSelf.className)",
-                "storage is immutable, except for its size: create a new cluster",
             ),
         )
     )
 
-    type: StorageType = StorageType.HOST
-    """Storage type."""
+    type: StorageType | None = None
+    """Storage type. Without this field, an existing cluster keeps `status.storage`, and a new one gets `Claim`, or
+    `Host` with a `path` of its own."""
     path: Annotated[str, Field(pattern=r"^/[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$", max_length=200)] = (
         "/var/lib/sequencer"
     )
     """With type `Host`: directory on the Kubernetes node. Each member uses a subdirectory."""
     size: Quantity | None = None
     """With type `Claim`: minimum size of each volume, in bytes. Smaller volumes grow if their storage class allows
-    it; none shrinks."""
+    it; none shrinks. Without this field, new volumes have 50Gi."""
     class_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """With type `Claim`: storage class; empty selects the default class."""
+
+    @property
+    def volume_size(self) -> str:
+        """Size of a new volume."""
+        return self.size or "50Gi"
 
 
 class Consensus(Model):
@@ -211,9 +208,11 @@ class Log(Model):
     ] = 64 << 20
     """Size of each log segment file, in bytes; a multiple of 512."""
     reserve_bytes: Annotated[int, Field(ge=0, le=1 << 50)] = 1 << 30
-    """Free disk space, in bytes, below which the cluster refuses new messages."""
+    """Free disk space, in bytes, below which the cluster refuses new messages. With the default, a member on the disk
+    of its kubelet adds the space at which that evicts pods."""
     retain_bytes: Annotated[int, Field(ge=0, le=1 << 50)] = 0
-    """Committed log to keep, in bytes. The leader trims older parts that no service or reader needs; 0 disables it."""
+    """Committed log to keep, in bytes. The leader trims older parts that no service or reader needs. With 0, it
+    trims only what `backup` has, and keeps a third of the room on its disk."""
 
 
 class Backup(Model):
@@ -227,6 +226,8 @@ class Backup(Model):
     credentials_secret: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """Secret whose keys become environment variables of the pods, such as `AWS_ACCESS_KEY_ID`. Not needed if the
     provider identifies the pods. If its content changes, the archiver and the replicas restart one by one."""
+    replica_credentials_secret: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    """Secret that replicas, gateways, readers and drills get instead. They run your code, and need not delete log."""
     every_bytes: Annotated[int, Field(ge=1 << 20, le=1 << 50)] = 1 << 30
     """Amount of log between two stored snapshots of a service, in bytes."""
     keep_snapshots: Annotated[int, Field(ge=0, le=10_000)] | None = None
@@ -238,6 +239,13 @@ class Backup(Model):
     verify_schedule: Annotated[str, Field(min_length=1, max_length=100)] = "0 3 * * *"
     """Time of regular drills, as in a CronJob, or `Never`. A drill replays the stored log of each service through its
     image, and compares all outputs and states. Condition `BackupVerified` of the service has the result."""
+
+    @property
+    def of_services(self) -> "Backup":
+        """The same with the credentials that the pods of services get."""
+        return self.model_copy(
+            update={"credentials_secret": self.replica_credentials_secret or self.credentials_secret}
+        )
 
 
 class ClusterDeletionPolicy(StrEnum):
@@ -362,9 +370,21 @@ _SAME_RESTORE = (
     .replace("NEW", "self.spec.bootstrap.restore")
     .replace("OLD", "oldSelf.spec.bootstrap.restore")
 )
-_AWAITS_DECISION = (
+_AWAITS = (
     "has(oldSelf.status) && has(oldSelf.status.conditions)"
-    " && oldSelf.status.conditions.exists(one, one.reason in ['BackupFound', 'BackupUnknown', 'DataMissing'])"
+    " && oldSelf.status.conditions.exists(one, one.reason in {})"
+)
+_AWAITS_DECISION = _AWAITS.format(["BackupFound", "BackupUnknown", "DataMissing"])
+_SAME_STORAGE = (
+    (
+        "NEW.path == OLD.path"
+        " && has(NEW.className) == has(OLD.className) && (!has(NEW.className) || NEW.className == OLD.className)"
+        " && (!has(NEW.type) || !has(OLD.type) || NEW.type == OLD.type)"
+        " && (!has(NEW.type) || !has(oldSelf.status) || !has(oldSelf.status.storage)"
+        " || NEW.type == oldSelf.status.storage)"
+    )
+    .replace("NEW", "self.spec.storage")
+    .replace("OLD", "oldSelf.spec.storage")
 )
 
 
@@ -382,7 +402,7 @@ class SequencerClusterSpec(Model):
                 "bootstrap.restore reads from the object stores in backup.stores, so set backup",
             ),
             rule(
-                "string(self.pod.userId) != 'Auto' || self.storage.type == 'Claim'",
+                "string(self.pod.userId) != 'Auto' || !has(self.storage.type) || self.storage.type == 'Claim'",
                 "pod.userId Auto requires storage.type Claim, since a directory of the host needs a known owner",
             ),
             rule(
@@ -477,6 +497,10 @@ class SequencerCluster(Model):
     model_config = ConfigDict(
         json_schema_extra=rules(
             *name_rules(),
+            rule(
+                f"({_SAME_STORAGE}) || ({_AWAITS.format(['NoStorageClass', 'DataMissing'])})",
+                "storage is immutable, except for its size: create a new cluster",
+            ),
             rule(
                 "!has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap) && "
                 f"has(oldSelf.spec.bootstrap.restore) && {_SAME_RESTORE}) || ({_AWAITS_DECISION})",

@@ -212,6 +212,8 @@ class SequencerClusterStatus(Model):
     """UUID of the cluster."""
     image: str = ""
     """Image of the members. During an upgrade it is the previous one, until all members have the new one."""
+    storage: Literal["Host", "Claim"] | None = None
+    """Type of the members' storage."""
     phase: Literal[
         "Pending",
         "Forming",

@@ -1,5 +1,7 @@
 """Fields that both resources share, and validation rules for the API server."""
 
+import string
+from decimal import Decimal
 from enum import StrEnum
 from typing import Annotated, Any, Literal, TypeAlias
 
@@ -18,6 +20,12 @@ Quantity: TypeAlias = Annotated[
     BeforeValidator(lambda found: str(found) if isinstance(found, int) else found),
 ]
 """A quantity as in a pod; `2` and `"2"` are equal."""
+
+_FACTORS = {
+    "m": Decimal("0.001"),
+    **{unit: Decimal(1000) ** power for power, unit in enumerate(("", "k", "M", "G", "T", "P", "E"))},
+    **{f"{unit}i": Decimal(1024) ** power for power, unit in enumerate("KMGTPE", 1)},
+}
 
 NAME = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"
 """Valid names of Kubernetes services."""
@@ -39,6 +47,12 @@ class Model(BaseModel):
         extra="ignore",
         use_attribute_docstrings=True,
     )
+
+
+def amount_of(quantity: str) -> int:
+    """Return the whole units of a quantity, such as the bytes of `1.5Gi`."""
+    number = quantity.rstrip(string.ascii_letters)
+    return int(Decimal(number) * _FACTORS[quantity[len(number) :]])
 
 
 def rule(cel: str, message: str) -> dict[str, str]:

@@ -34,13 +34,14 @@ PATHS: Final = {
     "CronJob": ("/apis/batch/v1", "cronjobs"),
     "PodDisruptionBudget": ("/apis/policy/v1", "poddisruptionbudgets"),
     "PriorityClass": ("/apis/scheduling.k8s.io/v1", "priorityclasses"),
+    "StorageClass": ("/apis/storage.k8s.io/v1", "storageclasses"),
     "Lease": ("/apis/coordination.k8s.io/v1", "leases"),
     "Certificate": ("/apis/cert-manager.io/v1", "certificates"),
     "SequencerCluster": (f"/apis/{GROUP}/{VERSION}", "sequencerclusters"),
     "StateMachineService": (f"/apis/{GROUP}/{VERSION}", "statemachineservices"),
 }
 """API path and plural name of each kind."""
-_WITHOUT_NAMESPACE: Final = frozenset({"Node", "PersistentVolume", "PriorityClass"})
+_WITHOUT_NAMESPACE: Final = frozenset({"Node", "PersistentVolume", "PriorityClass", "StorageClass"})
 
 REFUSALS: Final = frozenset({*range(400, 501)} - {404, 408, 409, 429})
 """HTTP statuses that mean a refusal. They include 500, which stands for a webhook that cannot be reached."""

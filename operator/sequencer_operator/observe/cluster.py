@@ -3,7 +3,7 @@
 import asyncio
 import base64
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 
 from sequencer_operator.api.cluster import SequencerCluster
@@ -24,13 +24,14 @@ from sequencer_operator.observe.objects import (
 from sequencer_operator.observe.references import read_references
 from sequencer_operator.observe.search import search_facts
 from sequencer_operator.observe.tls import observe_tls
-from sequencer_operator.observe.volumes import read_lost_volumes
+from sequencer_operator.observe.volumes import read_lost_volumes, read_storage_classes, read_volumes
 from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.cluster.backup import STATUS_PORT
 from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.identity import identity_from_status, parse_identity
 from sequencer_operator.plan.cluster.orphans import silent_services
 from sequencer_operator.plan.cluster.placement import is_zone_redundant
+from sequencer_operator.plan.cluster.storage import needs_default_class
 from sequencer_operator.plan.conditions import find_true
 from sequencer_operator.plan.facts import ClusterFacts, Identity, LearnerFacts, Owner, PodFacts, SetFacts
 from sequencer_operator.plan.names import (
@@ -143,13 +144,14 @@ async def observe_cluster(
     refused = await read_refused_pods(api, namespace) if lacks_pods else {}
     taken = taken_ports(records, clusters, but=(namespace, members_name(owner.name)))
     kube_nodes = tuple(kube_node_facts(one, taken) for one in machines)
+    copied = (copy or {}).get("data") or {}
     facts = ClusterFacts(
         owner=owner,
         spec=resource.spec,
         status=resource.status,
         now=now,
         identity=identity,
-        record_copy=(copy or {}).get("data") or {},
+        record_copy=copied,
         operator_namespace=operator_namespace,
         has_credentials=secret is not None,
         tls=tls,
@@ -160,6 +162,7 @@ async def observe_cluster(
         learners=LearnerFacts(sets=_sets(sets, "learner", refused), pods=learner_pods, nodes=learners),
         kube_nodes=kube_nodes,
         claims=dict(sorted((one["metadata"]["name"], claim_size(one)) for one in claims)),
+        volumes=await read_volumes(api, namespace, claims, copied, kube_nodes),
         lost_volumes=await read_lost_volumes(api, claims, member_pods | learner_pods, kube_nodes),
         wipes=_pods(pods, "wipe"),
         pulls=_pods(pods, "pull"),
@@ -176,6 +179,8 @@ async def observe_cluster(
         waiting_services=await _read_waiting(api, owner) if is_waiting else (),
         search=search_facts(owner.name, pods, records),
     )
+    if needs_default_class(facts):
+        facts = replace(facts, storage_classes=await read_storage_classes(api))
     return ObservedCluster(facts, token, endpoints, client)
 
 

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Final
 
 from sequencer_operator.api.cluster import NetworkMode, SequencerCluster
-from sequencer_operator.api.common import JsonObject
+from sequencer_operator.api.common import JsonObject, amount_of
 from sequencer_operator.plan.cluster.identity import LEARNERS_KEY, identity_from_status
 from sequencer_operator.plan.containers import own_container, own_status
 from sequencer_operator.plan.facts import KubeNode, Owner, PodFacts, SetFacts
@@ -144,7 +144,16 @@ def kube_node_facts(found: JsonObject, taken: dict[str, set[int]]) -> KubeNode:
             if not one["key"].startswith("node.kubernetes.io/")
         ),
         taken_ports=frozenset(taken.get(metadata["name"], ())),
+        eviction=_eviction(status),
     )
+
+
+def _eviction(status: JsonObject) -> tuple[int, int] | None:
+    """What pods may not use includes the limit for the disk. That for images, 15 % by default, is not reported."""
+    size, usable = (
+        amount_of(status.get(one, {}).get("ephemeral-storage", "0")) for one in ("capacity", "allocatable")
+    )
+    return (size, max(size - usable, size * 15 // 100)) if 0 < usable < size else None
 
 
 def taken_ports(

@@ -96,12 +96,14 @@ async def observe_service(
         read_service(found, objects=objects, now=now, identity=identity, refused=refused),
         has_cluster=cluster is not None,
         is_cluster_deleted=found_cluster is not None and "deletionTimestamp" in found_cluster["metadata"],
-        backup=None if cluster is None else cluster.spec.backup,
+        backup=None if cluster is None or cluster.spec.backup is None else cluster.spec.backup.of_services,
         user_id=IMAGE_USER if cluster is None else cluster.spec.pod.user_id,
         zone_key=(cluster or SequencerCluster()).spec.placement.zone_key,
         outdated_at=None if found_cluster is None else _outdated_at(found_cluster, identity),
         data_path=f"{cluster.spec.storage.path}/{identity.cluster}"
-        if cluster is not None and identity is not None and cluster.spec.storage.type is StorageType.HOST
+        if cluster is not None
+        and identity is not None
+        and (cluster.spec.storage.type or identity.storage) == StorageType.HOST
         else "",
         is_cluster_restarting=cluster is not None and cluster.status.phase == "Restarting",
         election_timeout_ms=0 if cluster is None else cluster.spec.consensus.election_timeout_ms,

@@ -1,6 +1,7 @@
-"""Finds the members and replicas whose persistent volume is gone."""
+"""Reads the persistent volumes of members, and finds the members and replicas whose volume is gone."""
 
 import asyncio
+import json
 import logging
 from collections.abc import Iterable
 from functools import partial
@@ -8,13 +9,73 @@ from functools import partial
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.kube import KubeApi, KubeError
 from sequencer_operator.observe.objects import kube_node_facts, pod_facts
-from sequencer_operator.plan.facts import KubeNode, LostClaim, PodFacts
-from sequencer_operator.plan.names import MEMBER_LABEL
+from sequencer_operator.plan.cluster.record_copy import VOLUMES_KEY
+from sequencer_operator.plan.facts import KubeNode, LostClaim, PodFacts, Volume
+from sequencer_operator.plan.names import MEMBER_LABEL, POLICY_ANNOTATION
 
 logger = logging.getLogger(__name__)
 
 _OF_ONE_NODE = ("/hostname", "/node", "/nodename")
 """Endings of the labels by which storage drivers bind a local volume to its Kubernetes node."""
+_DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+
+
+async def read_storage_classes(api: KubeApi) -> tuple[str, ...] | None:
+    """Return the names of all storage classes; None if one of them is the default."""
+    classes = [one["metadata"] for one in await api.list("StorageClass")]
+    has_default = any((one.get("annotations") or {}).get(_DEFAULT_CLASS) == "true" for one in classes)
+    return None if has_default else tuple(sorted(one["name"] for one in classes))
+
+
+async def read_volumes(
+    api: KubeApi,
+    namespace: str,
+    claims: list[JsonObject],
+    copied: dict[str, str],
+    machines: tuple[KubeNode, ...],
+) -> dict[str, Volume]:
+    """Return the volumes of some claims, and of those that the copy of a record names, by the name of the claim."""
+    bound = {one["metadata"]["name"]: one["spec"].get("volumeName") for one in claims}
+    names = json.loads(copied.get(VOLUMES_KEY, "{}")) | {claim: name for claim, name in bound.items() if name}
+    volumes = await asyncio.gather(*(api.read("PersistentVolume", "", name) for name in names.values()))
+    return {
+        claim: Volume(
+            name=found["metadata"]["name"],
+            size=found["spec"]["capacity"]["storage"],
+            policy=found["spec"]["persistentVolumeReclaimPolicy"],
+            former_policy=(found["metadata"].get("annotations") or {}).get(POLICY_ANNOTATION, ""),
+            kube_nodes=frozenset(one.name for one in machines if _can_attach(found, one)),
+        )
+        for claim, found in zip(names, volumes, strict=True)
+        # Somebody may have given a retained volume to another claim.
+        if found
+        and {"namespace": namespace, "name": claim}.items() <= found["spec"].get("claimRef", {}).items()
+    }
+
+
+def _can_attach(volume: JsonObject, machine: KubeNode) -> bool:
+    def holds(rule: JsonObject) -> bool:
+        value, values = machine.labels.get(rule["key"]), rule.get("values") or ()
+        return {
+            "In": value in values,
+            "NotIn": value not in values,
+            "Exists": value is not None,
+            "DoesNotExist": value is None,
+        }.get(rule["operator"], False)
+
+    terms = _terms(volume)
+    return not terms or any(
+        all(map(holds, term.get("matchExpressions") or []))
+        and all(
+            (machine.name in one["values"]) == (one["operator"] == "In")
+            for one in term.get("matchFields") or []
+        )
+        for term in terms
+    )
+
+
+def _terms(volume: JsonObject) -> list[JsonObject]:
+    return volume["spec"].get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or []
 
 
 async def read_lost_volumes(
@@ -68,7 +129,7 @@ async def _read_loss(api: KubeApi, claim: JsonObject, machines: tuple[KubeNode, 
 
 def _is_on_deleted_node(volume: JsonObject, machines: tuple[KubeNode, ...]) -> bool:
     """A zone without nodes is no evidence, because its volumes stay."""
-    terms = volume["spec"].get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or []
+    terms = _terms(volume)
 
     def names_missing_node(rule: JsonObject) -> bool:
         # A node that has just registered lacks the labels of storage drivers, so its name counts, too.

@@ -55,6 +55,8 @@ class KubeNode:
     """Key, value and effect of each taint."""
     taken_ports: frozenset[int] = frozenset()
     """Ports on this node that members of other clusters use."""
+    eviction: tuple[int, int] | None = None
+    """Size of the kubelet's disk, and the free space at which it may evict pods, in bytes; None if it never does."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,6 +78,8 @@ class Member:
     """The member is being removed from the cluster."""
     hostname: str = ""
     """Label `kubernetes.io/hostname` of that Kubernetes node, which may differ from its name; empty if unknown."""
+    eviction: tuple[int, int] | None = None
+    """That of its Kubernetes node. It is observed, and not recorded."""
     zone_label: str = ""
     """Node label, as `key=value`, of the zone in which a member without pinning must stay; otherwise empty."""
     listed_at: datetime | None = None
@@ -109,6 +113,8 @@ class Identity:
     is_ipv6: bool = False
     """Kubernetes nodes, and therefore pods, have an IPv6 address as their first address."""
     tls: TlsState = "Plain"
+    storage: str | None = None
+    """`StorageType` of the members; None in records of release 0.4.0."""
     restore: RestoreState | None = None
     """None also for clusters that an operator before release 0.3.0 has restored."""
     ancestor: "Identity | None" = None
@@ -225,6 +231,20 @@ class SetFacts:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Volume:
+    """The PersistentVolume of a member."""
+
+    name: str
+    size: str
+    policy: str
+    """Its reclaim policy."""
+    former_policy: str = ""
+    """The policy that the operator has replaced by `Retain`; empty if it has not."""
+    kube_nodes: frozenset[str] = frozenset()
+    """Kubernetes nodes to which it can attach."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class LostClaim:
     """A PersistentVolumeClaim whose volume no pod can mount any more."""
 
@@ -259,6 +279,7 @@ class NodeFacts:
     commit: int = 0
     """Commit position, as far as this member knows."""
     is_disk_low: bool = False
+    free_bytes: int | None = None
     is_replaced: bool = False
     """Whether the cluster is closed, by a replacement or by its deletion."""
     is_fenced: bool = False
@@ -323,6 +344,10 @@ class ClusterFacts:
     kube_nodes: tuple[KubeNode, ...] = ()
     claims: dict[str, str] = field(default_factory=dict)
     """Requested size of each PersistentVolumeClaim of the members, by its name."""
+    volumes: dict[str, Volume] = field(default_factory=dict)
+    """Volume of each of these claims, and of each deleted claim that the copy of the record names."""
+    storage_classes: tuple[str, ...] | None = None
+    """Names of all storage classes, if a new cluster needs the default one and there is none; otherwise None."""
     lost_volumes: dict[int, str] = field(default_factory=dict)
     """Why the volume of a member is gone, as a clause, by member."""
     wipes: dict[int, PodFacts] = field(default_factory=dict)

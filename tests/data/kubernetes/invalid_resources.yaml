@@ -21,8 +21,8 @@
 - {what: a segment that is no multiple of 512, kind: SequencerCluster, spec: {log: {segmentBytes: 3000001}}, says: should be a multiple of 512}
 - {what: another size of segments, kind: SequencerCluster, spec: {}, then: {log: {segmentBytes: 4194304}}, says: log.segmentBytes is immutable}
 - {what: another durability, kind: SequencerCluster, spec: {}, then: {log: {durability: Memory}}, says: log.durability is immutable}
-- {what: a claim without its size, kind: SequencerCluster, spec: {storage: {type: Claim}}, says: storage.size is required if storage.type is Claim}
-- {what: a size for a directory, kind: SequencerCluster, spec: {storage: {size: 1Gi}}, says: require storage.type Claim}
+- {what: another type of storage, kind: SequencerCluster, spec: {storage: {type: Claim}}, then: {storage: {type: Host}}, says: storage is immutable}
+- {what: a size for a directory, kind: SequencerCluster, spec: {storage: {type: Host, size: 1Gi}}, says: require storage.type Claim}
 - {what: a relative directory, kind: SequencerCluster, spec: {storage: {path: data}}, says: should match}
 - {what: other storage, kind: SequencerCluster, spec: {}, then: {storage: {path: /srv/other}}, says: storage is immutable}
 - {what: spinning on half a core, kind: SequencerCluster, spec: {idle: Spin}, says: set resources.cpu to a whole number}
@@ -75,7 +75,7 @@
 - {what: a label of the operator, kind: StateMachineService, spec: {pod: {labels: {sequencer.dev/service: other}}}, says: pod.labels must not contain the operator's labels}
 - {what: root as the user, kind: SequencerCluster, spec: {pod: {userId: 0}}, says: pod.userId must be Auto}
 - {what: another user, kind: SequencerCluster, spec: {}, then: {pod: {userId: 2000}}, says: pod.userId is immutable}
-- {what: an unknown user on a host's disk, kind: SequencerCluster, spec: {pod: {userId: Auto}}, says: pod.userId Auto requires storage.type Claim}
+- {what: an unknown user on a host's disk, kind: SequencerCluster, spec: {pod: {userId: Auto}, storage: {type: Host}}, says: pod.userId Auto requires storage.type Claim}
 - {what: a variable with two values, kind: StateMachineService, spec: {env: [{name: A, value: a, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]}, says: either value or valueFrom}
 - {what: a variable without a source, kind: StateMachineService, spec: {env: [{name: A, valueFrom: {}}]}, says: valueFrom needs exactly one of}
 - {what: the number of a replica, kind: StateMachineService, spec: {env: [{name: SEQUENCER_REPLICA, value: "0"}]}, says: env must not set}

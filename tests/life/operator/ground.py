@@ -13,6 +13,7 @@ from life.operator.application import Application
 from life.operator.members import BAD_IMAGES, CRASHING, MISSING, Process
 from life.operator.secondary import FLAG, Secondary
 from life.operator.store import Store
+from life.operator.volumes import ZONE, Volumes
 from life.operator.zones import Zones
 from life.story import require
 from sequencer_operator.observe.cluster import admin_token
@@ -30,7 +31,6 @@ _COLLECTED_AFTER = timedelta(seconds=8)
 """Time for which the pods of a deleted Node object stay."""
 SUBSCRIBERS = {"subscribers": "many"}
 """Label of the Kubernetes nodes that shall have a learner."""
-ZONE = "topology.kubernetes.io/zone"
 _NODES = ("member", "learner")
 _NO_LOG = "/var/lib/sequencer contains no log. If this node is new, start it once with --init."
 
@@ -70,6 +70,7 @@ class Ground(Objects):
         self.machines, self.clusters, self.places = {}, {}, {}
         self.zones, self.secondary = Zones(self), Secondary(self)
         self.application, self.store = Application(self), Store(self)
+        self.volumes = Volumes(self)
         self._added, self._deleted_at, self._runs = 0, {}, {}
         self._backs_off_until = {}
         self.retained = None
@@ -271,7 +272,7 @@ class Ground(Objects):
         if "nodeName" in pod["spec"]:
             return ""
         pin, why = pinned_to(pod), "didn't match Pod's node affinity/selector"
-        zone = pod["spec"].get("nodeSelector", {}).get(ZONE)
+        zone = pod["spec"].get("nodeSelector", {}).get(ZONE) or self.volumes.zone_of(pod)
         for machine in self.machines.values():
             if pin not in (None, machine.name) or zone not in (None, machine.has_label and machine.zone):
                 continue
@@ -284,6 +285,7 @@ class Ground(Objects):
                 why = "didn't match pod anti-affinity rules"
             else:
                 self._update(pod, spec=pod["spec"] | {"nodeName": machine.name})
+                self.volumes.bind(pod, machine)
                 return ""
         return f"0/{len(self.machines)} nodes are available: 1 node(s) {why}."
 
@@ -335,7 +337,9 @@ class Ground(Objects):
             self.places[name, member] = machine.name if has_directory else None
         peers = {int(one): address for one, address in re.findall(r'id = (\d+)\naddress = "(.*)"', config)}
         disk, delay = members.disks[member], self.setting.catch_up_ticks
-        members.running[member] = Process(member, disk, container["image"], link, admin, peers, delay)
+        members.running[member] = Process(
+            member, disk, container["image"], link, admin, peers, delay, self.setting.moves
+        )
         self.zones.machines[name, member] = machine
         restarts = self._runs.get(pod["metadata"]["uid"], {}).get("restartCount", -1) + 1
         running = {"running": {"startedAt": self.stamp()}}

@@ -168,8 +168,12 @@ class History(Player):
         """Delete `main` with its record and its Secret, leave the disks, and apply the manifest again."""
         ground = self.ground
         resource, record = ground.stored[KIND, "main"], ground.stored.get(("ConfigMap", members_name("main")))
-        if record and ground.clusters["main"].sealed and not self._has_bad_image(resource):
+        members = ground.clusters["main"]
+        # The operator retains a volume when it first sees it.
+        is_seen = not self._setting.moves or members.disks.keys() <= members.sealed
+        if record and members.sealed and is_seen and not self._has_bad_image(resource):
             ground.remove(KIND, "main")
+            ground.volumes.delete_claims("main")
             ground.remove("ConfigMap", members_name("main"))
             ground.remove("Secret", credentials_name("main"))
             ground.put({"kind": KIND, "metadata": {"name": "main"}, "spec": resource["spec"]})
@@ -297,7 +301,9 @@ class History(Player):
         }
         if setting.sites:
             spec["placement"] |= {"zoneRedundant": setting.sites > 2, "leaderZone": LEADER_ZONE}
-        if setting.has_volumes:
+        if not setting.has_volumes:
+            spec["storage"] = {"type": "Host"}
+        elif not setting.moves:
             spec |= {"network": {"mode": "Pod"}, "storage": {"type": "Claim", "size": "1Gi"}}
         if setting.has_backup:
             spec["backup"], spec["upgrade"]["needsBackup"] = {"stores": ["s3://shared"]}, False

@@ -41,6 +41,7 @@ class Process:
     Attributes:
         peers: Addresses in its configuration, by member.
         delay: Ticks with a leader that it still needs to catch up.
+        calls_upwards: Whether it also connects to higher ids, as members that support cluster version 6 do.
     """
 
     id: int
@@ -50,12 +51,14 @@ class Process:
     admin: str
     peers: dict
     delay: int
+    calls_upwards: bool = False
     checkpoint: Checkpoint | None = None
 
     def reaches(self, other):
         """Return whether the two are connected: the one with the higher id connects to the other."""
         lower, higher = (self, other) if self.id < other.id else (other, self)
-        return self is other or higher.peers.get(lower.id) == lower.link
+        is_called = lower.calls_upwards and lower.peers.get(higher.id) == higher.link
+        return self is other or is_called or higher.peers.get(lower.id) == lower.link
 
 
 @dataclass
@@ -183,7 +186,7 @@ class Members:
             commit=process.disk.position,
             members=dict(process.disk.roster),
             cluster_version=self.version,
-            supported_version=4,
+            supported_version=6 if process.calls_upwards else 4,
             readers=tuple(self.readers.values()),
             checkpoint=process.checkpoint,
         )

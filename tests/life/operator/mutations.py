@@ -7,6 +7,7 @@ MUTATIONS = {
     "lost-member-needs-a-free-node": Mutation(
         returns("it has a member"), returns(""), hint=88, needs="lose disk"
     ),
+    "member-stays-without-a-node": Mutation(returns(False), hint=55, needs="renew nodes|lose node"),
     "two-clusters-get-the-same-ports": Mutation(returns(False), returns(""), hint=1, needs="^second"),
     # The status is false.
     "only-founders-count-without-a-leader": Mutation(
@@ -27,6 +28,8 @@ MUTATIONS = {
     # Acknowledged messages vanish, or have no effect.
     "empty-cluster-beside-its-backup": Mutation(returns(False), hint=4, needs="lose namespace"),
     "empty-cluster-beside-its-data": Mutation(returns(None), hint=3, needs="delete namespace"),
+    "volumes-go-with-the-namespace": Mutation(returns([]), hint=19, needs="delete namespace"),
+    "new-claim-gets-an-empty-volume": Mutation(returns([]), hint=19, needs="delete namespace"),
     "retained-reader-loses-its-cursor": Mutation(always(False), hint=34, needs="retire"),
     # Faults that it never had show that the properties of safety can break.
     "restart-ignores-other-members": Mutation(

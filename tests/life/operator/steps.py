@@ -13,6 +13,7 @@ class Setting(NamedTuple):
     Attributes:
         machines: Kubernetes nodes at the beginning.
         has_volumes: Whether members use claims and the pod network, so that they are not pinned.
+        moves: Whether they are pinned nevertheless, as by default, and take volumes of one zone to other nodes.
         catch_up_ticks: Ticks from the start of a member until it has caught up.
         has_backup: Whether the clusters have an object store, which they share.
         has_sidecars: Whether a service mesh adds a proxy to each pod.
@@ -30,6 +31,7 @@ class Setting(NamedTuple):
     has_backup: bool = False
     has_sidecars: bool = False
     sites: int = 0
+    moves: bool = False
 
 
 FAULTS = (
@@ -173,7 +175,8 @@ def plan(seed):
     steps = [parse(word, dice.getrandbits(32)) for word in words]
     if seed % 16 == 12 and seed % 9 != 8 and seed % 13 not in (9, 12):
         steps += _secondary(random.Random(f"secondary {seed}"))  # noqa: S311
-    if seed % 7 == 3 and not setting.has_volumes:
+    setting = setting._replace(moves=setting.has_volumes and seed % 4 != 0 and seed % 13 not in (9, 12))
+    if (seed % 7 == 3 and not setting.has_volumes) or (seed % 2 and setting.moves):
         steps[1:1] = _new_namespace(random.Random(f"namespace {seed}"))  # noqa: S311
     if seed % 11 == 7:
         steps[1:1] = _crash_loop(random.Random(f"crash loop {seed}"))  # noqa: S311

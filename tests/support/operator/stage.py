@@ -362,7 +362,12 @@ class Stage:
         manifest = {
             "metadata": {"name": name, "namespace": "trading"},
             # A real API server would fill in the other defaults; here the models do.
-            "spec": {"image": "node:1", "network": {"mode": "Host", "ports": ports}, **spec},
+            "spec": {
+                "image": "node:1",
+                "network": {"mode": "Host", "ports": ports},
+                "storage": {"type": "Host"},
+                **spec,
+            },
         }
         self.kube.put("sequencerclusters", manifest)
 

@@ -482,8 +482,8 @@ def settle(world: World, *, rounds: int = 60) -> int:
 
 
 def spec(**changes: Any) -> SequencerClusterSpec:  # fields of a spec
-    """Return the smallest valid spec, with changes."""
-    return SequencerClusterSpec.model_validate({"image": "node:1", **changes})
+    """Return the smallest valid spec with folders of the Kubernetes nodes, with changes."""
+    return SequencerClusterSpec.model_validate({"image": "node:1", "storage": {"type": "Host"}, **changes})
 
 
 def settled(**changes: Any) -> World:  # fields of a spec

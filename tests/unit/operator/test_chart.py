@@ -123,6 +123,7 @@ def test_an_operator_with_namespaces_has_no_secrets_in_others(helm: str) -> None
         "nodes",
         "persistentvolumes",
         "priorityclasses",
+        "storageclasses",
     }
     for one in rendered:
         if one["kind"] in ("Deployment", "Job"):

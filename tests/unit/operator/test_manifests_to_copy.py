@@ -31,7 +31,7 @@ def test_production_has_the_host_network_exclusive_cores_zones_tls_and_a_backup(
         assert pod["hostNetwork"]
         assert "SEQUENCER_NODE_TLS_DIR" in [one["name"] for one in pod["containers"][0]["env"]]
         # The kubelet reserves whole cores, and only if the requests of all containers equal their limits.
-        for amounts in (one["resources"] for one in pod["initContainers"] + pod["containers"]):
+        for amounts in (one["resources"] for one in pod.get("initContainers", []) + pod["containers"]):
             assert amounts["requests"] == amounts["limits"]
             assert amounts["limits"].keys() == {"cpu", "memory"}
             assert amounts["limits"]["cpu"].isdigit()

@@ -31,7 +31,9 @@ def play(world, *, until=lambda: False, rounds=60):
 
 def created(**fields):
     """Create a cluster with the default node:1, and then upgrade the operator."""
-    world = World(SequencerClusterSpec.model_validate(fields), default_image="node:1")
+    world = World(
+        SequencerClusterSpec.model_validate({"storage": {"type": "Host"}} | fields), default_image="node:1"
+    )
     settle(world)
     world.default_image = "node:9"
     return world
@@ -66,7 +68,7 @@ def test_a_new_default_changes_no_existing_cluster():
 
 def test_naming_the_recorded_image_restarts_no_pod():
     world = created()
-    world.spec = spec(image="node:1")
+    world.spec = spec(image="node:1", storage={})
     assert world.plan() == []
 
 

@@ -361,9 +361,9 @@ def test_members_on_volumes_spread_over_zones():
 
 
 @pytest.mark.parametrize(
-    ("fields", "is_said"), [({}, True), ({"backup": {"stores": ["s3://bucket"]}}, False), (VOLUMES, False)]
+    ("fields", "is_said"), [({}, True), ({"backup": {"stores": ["s3://bucket"]}}, False), (VOLUMES, True)]
 )
-def test_host_disks_without_a_backup_are_a_condition(fields, is_said):
+def test_a_missing_backup_is_a_condition(fields, is_said):
     world = Cloud(spec(**fields))
     world.plan()
     found = world.condition("BackupMissing")

@@ -61,12 +61,12 @@ def test_a_cluster_that_would_not_find_the_data_waits_and_names_it(before, after
     expect(message)
 
 
-def test_claims_that_are_created_again_bring_the_cluster_back():
+def test_a_majority_of_the_claims_brings_the_cluster_back():
     old = settled(**CLAIMS)
     world = in_new_namespace(old, **CLAIMS)
     names = re.findall(r"data-main-\d-0", waits(world))
-    assert plan_cluster(replace(world.facts(), claims=dict.fromkeys(names[1:], "1Gi"))) == []
-    status = judge_cluster(replace(world.facts(), claims=dict.fromkeys(names, "1Gi")))
+    assert plan_cluster(replace(world.facts(), claims=dict.fromkeys(names[2:], "1Gi"))) == []
+    status = judge_cluster(replace(world.facts(), claims=dict.fromkeys(names[1:], "1Gi")))
     assert status.cluster_id == old.status.cluster_id
 
 

@@ -26,7 +26,7 @@ from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.secondary_option import SecondaryOption
 from sequencer.errors import ConfigError, FailedError
 from sequencer.node.config import NodeConfig
-from sequencer.node.config_file import read_config
+from sequencer.node.config_file import above_eviction, read_config
 from sequencer.node.logs import LogLevel, logging_failure, start_logging
 from sequencer.node.native import init_node, is_initialised
 
@@ -103,7 +103,7 @@ def node(
 
     Example: sequencer node --config /etc/sequencer/node.toml
     """
-    settings = read_config(config)
+    settings = above_eviction(read_config(config))
     if secondary_of and (restore or restore_cluster or replace or assume_dead or drill):
         raise ConfigError(
             "A secondary waits, and a restore does not. Leave out --secondary-of, or the options of the restore.",

@@ -213,7 +213,7 @@ def _for_cluster(cluster: Cluster, condition: Condition) -> Step:
             return on_kubernetes("describe", "seq", name)
         case "QuorumLost", "DataLost" if cluster.spec.backup is not None:
             return on_kubernetes("sequencer backup", "status", "--cluster", name)
-        case _, "BackupFound" | "DataMissing":
+        case _, "BackupFound" | "DataMissing" | "NoStorageClass":
             return on_kubernetes("edit", "seq", name)
         case (("Ready" | "QuorumLost" | "Available"), reason) if reason in _WRONG_SPEC:
             return on_kubernetes("edit", "seq", name)

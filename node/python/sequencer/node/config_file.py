@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
@@ -221,3 +222,15 @@ def _choices(path: str) -> list[str]:
     for name in re.findall(r"[a-z_]+|\[", path):
         kind = get_args(kind)[0] if name == "[" else get_type_hints(kind)[name]
     return [f'"{one}"' for one in kind]
+
+
+def above_eviction(config: NodeConfig) -> NodeConfig:
+    """Raise the reserve by the free space at which the kubelet evicts pods, if the log is on the kubelet's disk.
+
+    The operator sets `SEQUENCER_EVICTION` to the size of that disk and to that space, as `BYTES:BYTES`.
+    """
+    size, _, limit = os.environ.get("SEQUENCER_EVICTION", "").partition(":")
+    if not limit or abs(shutil.disk_usage(config.directory).total - int(size)) > 1 << 20:
+        return config
+    limits = msgspec.structs.replace(config.limits, reserve_bytes=config.limits.reserve_bytes + int(limit))
+    return msgspec.structs.replace(config, limits=limits)

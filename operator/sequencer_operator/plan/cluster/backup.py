@@ -109,7 +109,9 @@ def backup_set(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
     labels = {**cluster_labels(owner.name), PART_LABEL: "backup"}
     # A field that releases lack counts only if it is set, so that an upgrade of the operator restarts no pod.
     unset = {"recovery_window"} if backup.recovery_window is None else set()
-    of_backup = backup.model_dump(mode="json", exclude={"verify_schedule", "every_bytes", *unset})
+    of_backup = backup.model_dump(
+        mode="json", exclude={"verify_schedule", "every_bytes", "replica_credentials_secret", *unset}
+    )
     fields = [spec.image, spec.image_pull_policy.value, of_backup, identity.is_ipv6]
     tls = pod_tls(spec.tls, identity)
     template = digest([*fields, *filter(None, (tls, spec.pod.model_dump(exclude_defaults=True)))])

@@ -43,6 +43,7 @@ from sequencer_operator.plan.cluster.left_data import (
     unwiped_members,
 )
 from sequencer_operator.plan.cluster.record_copy import plan_copy_deletion
+from sequencer_operator.plan.cluster.volumes import plan_release
 from sequencer_operator.plan.cluster.wipe_pod import wipe_pod
 from sequencer_operator.plan.conditions import find_true
 from sequencer_operator.plan.facts import ClusterFacts
@@ -127,6 +128,8 @@ def _rest(facts: ClusterFacts, reason: Reason) -> list[Action]:
         for member, pod in sorted(facts.wipes.items())
         if not pod.is_deleting
     ]
+    if (identity := deleted_identity(facts)) is not None:
+        actions += plan_release(facts, identity, reason)
     actions += [
         DeleteObject(kind="PersistentVolumeClaim", name=name, uid="", reason=reason) for name in facts.claims
     ]
@@ -137,7 +140,7 @@ def _rest(facts: ClusterFacts, reason: Reason) -> list[Action]:
         actions.append(
             DeleteObject(kind="Secret", name=credentials_name(facts.owner.name), uid="", reason=reason)
         )
-    actions += plan_copy_deletion(facts, deleted_identity(facts), reason)
+    actions += plan_copy_deletion(facts, identity, reason)
     if ("ConfigMap", members_name(facts.owner.name)) in facts.objects:
         actions.append(
             DeleteObject(kind="ConfigMap", name=members_name(facts.owner.name), uid="", reason=reason)

@@ -6,6 +6,7 @@ from typing import Final
 from sequencer_operator.plan.cluster.health import Health, is_failing
 from sequencer_operator.plan.cluster.loss import lacks_log, replaces_lost
 from sequencer_operator.plan.cluster.rollout import is_outdated
+from sequencer_operator.plan.cluster.volumes import MOVING
 from sequencer_operator.plan.conditions import PLACED, Claim
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.progress import Gap
@@ -32,7 +33,7 @@ def cluster_gaps(
         yield Gap(quorum.reason, quorum.message)
     if blocked.holds:
         yield Gap(blocked.reason, blocked.message, needs_person=blocked.reason in _DEAD_ENDS)
-    if not ready.holds and not placed.holds and placed.reason != "Replacing":
+    if not ready.holds and not placed.holds and placed.reason not in {"Replacing", MOVING}:
         yield Gap(placed.reason, placed.message)
     if any(_cannot_start(facts, identity, one) for one in current):
         yield Gap(ready.reason, ready.message)

@@ -6,6 +6,7 @@ from sequencer_operator.plan.cluster.causes import Ailment, Cause
 from sequencer_operator.plan.cluster.comparison import why_unproved
 from sequencer_operator.plan.cluster.loss import lacks_log
 from sequencer_operator.plan.cluster.objects import quorum
+from sequencer_operator.plan.cluster.volumes import VERSION_WITH_MOVES
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member, NodeFacts
 from sequencer_operator.plan.names import config_key, config_name
 from sequencer_operator.plan.node_config import has_address
@@ -194,7 +195,8 @@ def why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> Ai
         return Ailment(Cause.SILENT, "its admin endpoint does not answer")
     if node.data != member.data:
         return Ailment(Cause.OTHER_DATA, f"its data ({node.data}) is not the recorded data ({member.data})")
-    if node.leader is None and _is_unknown_to_leader(facts, member):
+    is_passive = node.supported_version < VERSION_WITH_MOVES
+    if node.leader is None and is_passive and _is_unknown_to_leader(facts, member):
         return Ailment(Cause.ADDRESS_CHANGED, "the leader knows only its former address")
     if not node.is_caught_up and node.leader is None:
         return Ailment(Cause.NO_LEADER, "it has no leader")

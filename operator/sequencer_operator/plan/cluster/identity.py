@@ -23,15 +23,15 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsStatus
 from sequencer_operator.plan.cluster.loss import is_node_deleted, keeps_addresses, kube_node_of, node_address
 from sequencer_operator.plan.cluster.placement import (
-    HOSTNAME_LABEL,
     choose_ports,
     is_pinned,
     is_zone_redundant,
     placed,
 )
 from sequencer_operator.plan.cluster.ports import with_free_ports
-from sequencer_operator.plan.cluster.record_copy import earlier_cluster, finds_data
+from sequencer_operator.plan.cluster.record_copy import STORAGE_KEY, earlier_cluster, finds_data
 from sequencer_operator.plan.cluster.secondary import must_wait
+from sequencer_operator.plan.cluster.volumes import with_moves
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
 from sequencer_operator.plan.names import cluster_labels, digest, member_name, members_name, peers_name
@@ -139,12 +139,13 @@ def _ports(spec: SequencerClusterSpec) -> tuple[int, int] | None:
 
 
 def learnt(facts: ClusterFacts, identity: Identity) -> Identity:
-    """Update the identity: members that have answered with their own data, addresses of Kubernetes nodes, and TLS."""
+    """Update the identity: members that have answered with their own data, their places and addresses, and TLS."""
+    identity = with_moves(facts, identity)
     may_move = not keeps_addresses(facts, identity)
 
     def update(member: Member) -> Member:
         if (machine := kube_node_of(facts, member)) is not None:
-            member = replace(member, hostname=machine.labels.get(HOSTNAME_LABEL, ""))
+            member = placed(facts.spec, member, machine)
         if may_move and (host := node_address(facts, member)) != member.host:
             member = replace(member, host=host, listed_at=facts.now)
         node, pod = facts.nodes.get(member.id), facts.pods.get(member.id)
@@ -161,11 +162,13 @@ def learnt(facts: ClusterFacts, identity: Identity) -> Identity:
     return replace(
         identity,
         members=members,
+        learners=tuple(placed(facts.spec, one, kube_node_of(facts, one)) for one in identity.learners),
         moved_at=facts.now if has_moved else identity.moved_at,
         restore=_restore_state(facts, identity),
         ancestor=None if any(member.is_initialised for member in members) else identity.ancestor,
         is_ipv6=is_ipv6,
         tls=next_state(facts, identity),
+        storage=facts.spec.storage.type,
     )
 
 
@@ -216,6 +219,8 @@ def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
     # Only a changed key causes a write, so the last learner leaves an empty list.
     if identity.learners or (facts.identity is not None and facts.identity.learners):
         data[LEARNERS_KEY] = _write_members(facts, identity.learners)
+    if identity.storage:
+        data[STORAGE_KEY] = str(identity.storage)
     if identity.image:
         data["image"] = identity.image
     if identity.trial_image or (facts.identity is not None and facts.identity.trial_image):
@@ -315,6 +320,7 @@ def parse_identity(data: dict[str, str]) -> Identity:
             replaces_lost=data.get(_REPLACE_LOST_KEY) == "true",
             moved_at=parse_time(data[_MOVED_KEY]) if _MOVED_KEY in data else None,
             image=data.get("image", ""),
+            storage=data.get(STORAGE_KEY),
             trial_image=data.get("trialImage", ""),
             ports=(int(ports[0][0]), int(ports[0][1])) if ports else None,
             is_ipv6=data.get(FAMILY_KEY) == "IPv6",

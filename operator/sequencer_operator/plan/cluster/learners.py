@@ -33,6 +33,7 @@ from sequencer_operator.plan.cluster.membership import change_member, is_changin
 from sequencer_operator.plan.cluster.objects import config_manifest
 from sequencer_operator.plan.cluster.placement import why_unfit
 from sequencer_operator.plan.cluster.rollout import is_outdated, lacks_identity, replace_pod
+from sequencer_operator.plan.cluster.volumes import reserved_size
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
 from sequencer_operator.plan.names import config_name
@@ -91,7 +92,7 @@ def plan_learners(facts: ClusterFacts, identity: Identity) -> list[Action]:
                 CreateObject(manifest=config_manifest(facts, identity, template), reason=Reason.MISSING)
             )
         if one.id not in facts.learners.sets:
-            manifest = member_set(facts.owner, facts.spec, identity, one)
+            manifest = member_set(facts.owner, facts.spec, identity, one, reserved_size(facts, identity, one))
             actions.append(ApplyObject(manifest=manifest, reason=Reason.MISSING))
     return actions + _restarts(facts, identity)
 

@@ -59,7 +59,7 @@ def left_data(facts: ClusterFacts) -> LeftData | None:
         return None
     places = [f"{one.kube_node}:{facts.spec.storage.path}/{identity.cluster}" for one in members]
     whys = {_why_not_wiped(facts, one) for one in members}
-    if refusal is not None and refusal.kind == "PersistentVolumeClaim":
+    if refusal is not None and refusal.kind in {"PersistentVolume", "PersistentVolumeClaim"}:
         places += [f"PersistentVolumeClaim {facts.owner.namespace}/{name}" for name in facts.claims]
         whys.add(refusal.sentence)
     return LeftData(identity.cluster, tuple(places), "; ".join(sorted(whys))) if places else None

@@ -7,6 +7,7 @@ Invariants:
 """
 
 from sequencer_operator.api.cluster import NetworkMode, SequencerClusterSpec
+from sequencer_operator.plan.cluster.volumes import next_machine
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member, PodFacts
 from sequencer_operator.plan.wordings import code_of
 
@@ -20,6 +21,8 @@ def replaces_lost(spec: SequencerClusterSpec, identity: Identity) -> bool:
 def why_lost(facts: ClusterFacts, member: Member) -> str:
     """Return the evidence that a member's data or address is gone, as a clause; empty if there is none."""
     if is_node_deleted(facts, member):
+        if facts.identity is not None and next_machine(facts, facts.identity, member) is not None:
+            return ""
         # Its pod may run for a while, until Kubernetes collects it.
         return f"its Kubernetes node {member.kube_node} is deleted"
     if member.id in facts.nodes:

@@ -8,7 +8,7 @@ from sequencer_operator.api.cluster import NetworkMode, SequencerClusterSpec, St
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsMode
 from sequencer_operator.plan.cluster.identity import init_key
-from sequencer_operator.plan.cluster.placement import HOSTNAME_LABEL, is_pinned
+from sequencer_operator.plan.cluster.placement import HOSTNAME_LABEL, eviction_of, is_pinned
 from sequencer_operator.plan.facts import Identity, Member, Owner
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
@@ -110,7 +110,7 @@ def member_set(
     if spec.storage.type is StorageType.CLAIM:
         claim: JsonObject = {
             "accessModes": ["ReadWriteOnce"],
-            "resources": {"requests": {"storage": claim_size or spec.storage.size}},
+            "resources": {"requests": {"storage": claim_size or spec.storage.volume_size}},
         }
         if spec.storage.class_name is not None:
             claim["storageClassName"] = spec.storage.class_name
@@ -239,6 +239,7 @@ def _container(owner: Owner, spec: SequencerClusterSpec, identity: Identity, mem
     ]
 
     restore = _restore(spec, is_waiting=identity.is_waiting) if member.is_founder else []
+    eviction = eviction_of(spec, member)
     # An earlier release would ignore a variable, and begin with an empty log. It refuses the flag.
     primary = identity.restore.cluster if identity.restore is not None and identity.is_waiting else ""
 
@@ -266,6 +267,7 @@ def _container(owner: Owner, spec: SequencerClusterSpec, identity: Identity, mem
             # An image without these settings ignores them.
             {"name": "SEQUENCER_LIFELINE", "value": f"{DATA_PATH}/lifeline"},
             {"name": "SEQUENCER_READERS_SOCKET", "value": "1"},
+            *([{"name": "SEQUENCER_EVICTION", "value": ":".join(map(str, eviction))}] if eviction else []),
             *restore,
         ],
         # A member that has its log must start even if the Secret is gone by then.

@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from sequencer_operator.api.cluster import NetworkMode, Ports, SequencerClusterSpec, StorageType
+from sequencer_operator.api.cluster import Log, NetworkMode, Ports, SequencerClusterSpec, StorageType
 from sequencer_operator.api.common import Toleration
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
 
@@ -76,7 +76,18 @@ def placed(spec: SequencerClusterSpec, member: Member, machine: KubeNode | None)
         return member
     if not is_pinned(spec):
         return replace(member, zone_label=f"{spec.placement.zone_key}={_zone(spec, machine)}")
-    return replace(member, kube_node=machine.name, hostname=machine.labels.get(HOSTNAME_LABEL, ""))
+    return replace(
+        member,
+        kube_node=machine.name,
+        hostname=machine.labels.get(HOSTNAME_LABEL, ""),
+        eviction=machine.eviction,
+    )
+
+
+def eviction_of(spec: SequencerClusterSpec, member: Member) -> tuple[int, int] | None:
+    """Return `KubeNode.eviction` if the reserve of a member must lie above it."""
+    is_default = spec.log.reserve_bytes == Log().reserve_bytes
+    return member.eviction if is_default and spec.storage.type is StorageType.HOST else None
 
 
 def choose_machines(spec: SequencerClusterSpec, machines: tuple[KubeNode, ...]) -> list[KubeNode] | str:

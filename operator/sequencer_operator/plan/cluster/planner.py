@@ -65,10 +65,16 @@ from sequencer_operator.plan.cluster.rollout import (
 )
 from sequencer_operator.plan.cluster.salvage import is_salvaging, plan_salvage, plan_salvage_end
 from sequencer_operator.plan.cluster.search import plan_search, why_not_founded
+from sequencer_operator.plan.cluster.storage import with_storage
 from sequencer_operator.plan.cluster.stores import plan_stores
 from sequencer_operator.plan.cluster.tls import lacks_certificates, plan_tls
 from sequencer_operator.plan.cluster.trial import plan_end_of_trial
-from sequencer_operator.plan.cluster.volumes import plan_volumes
+from sequencer_operator.plan.cluster.volumes import (
+    plan_reservations,
+    plan_retention,
+    plan_volumes,
+    reserved_size,
+)
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import FINALIZER, PART_LABEL, config_name, covers, members_name
 from sequencer_operator.plan.retries import plan_retries
@@ -76,6 +82,7 @@ from sequencer_operator.plan.retries import plan_retries
 
 def plan_cluster(facts: ClusterFacts) -> list[Action]:
     """Choose the next safe actions; empty if the cluster matches its resource, or no change is allowed now."""
+    facts = with_storage(facts)
     found = found_identity(facts)
     facts = with_image(facts, None if isinstance(found, str) else found)
     if facts.owner.deleted_at is not None:
@@ -95,7 +102,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
         manifest, keys = credentials_manifest(facts)
         actions.append(CreateCredentials(manifest=manifest, keys=keys, reason=Reason.MISSING))
     record = identity_manifest(facts, identity)
-    actions += plan_copy(facts, identity, record)
+    actions += plan_retention(facts, identity) + plan_copy(facts, identity, record)
     if not covers(facts.objects.get(("ConfigMap", members_name(facts.owner.name))), record):
         actions.append(
             ApplyObject(manifest=record, reason=Reason.MISSING if facts.identity is None else Reason.RECORDED)
@@ -103,7 +110,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     actions += [
         _make(facts, manifest) for manifest in cluster_objects(facts) if not _is_there(facts, manifest)
     ]
-    actions += plan_budget(facts, identity)
+    actions += plan_budget(facts, identity) + plan_reservations(facts, identity)
     actions += plan_closing(facts, identity) + plan_learner_stops(facts, identity)
     if lacks_certificates(facts):
         return actions + _ended_pods(facts) + plan_tls(facts, identity)
@@ -185,10 +192,10 @@ def _missing_sets(facts: ClusterFacts, identity: Identity, health: Health) -> li
         actions += missing_configs(
             facts, identity, {template_hash(facts.spec, identity, one) for one in missing}
         )
-    return actions + [
-        ApplyObject(manifest=member_set(facts.owner, facts.spec, identity, one), reason=Reason.MISSING)
-        for one in missing
-    ]
+    for one in missing:
+        manifest = member_set(facts.owner, facts.spec, identity, one, reserved_size(facts, identity, one))
+        actions.append(ApplyObject(manifest=manifest, reason=Reason.MISSING))
+    return actions
 
 
 def _finalizer(facts: ClusterFacts) -> list[Action]:

@@ -16,7 +16,8 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, CreateObject, DeletePod, Reason
 from sequencer_operator.plan.cluster.health import Health
 from sequencer_operator.plan.cluster.loss import is_node_deleted
-from sequencer_operator.plan.facts import ClusterFacts, Identity
+from sequencer_operator.plan.cluster.placement import eviction_of
+from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     MANAGED_BY,
@@ -60,10 +61,13 @@ def why_unprepared(
             if has_waited or is_stuck
             else Unprepared("Checking", f"Waiting until all members are healthy: {sick}.")
         )
-    low = sorted(member for member, node in facts.nodes.items() if node.is_disk_low)
+    low = sorted(one.id for one in identity.members if _lacks_space(facts, one))
     if low:
         named = " and ".join(str(member) for member in low)
-        why = f"The disk of member {named} is almost full. Free space on it first."
+        why = (
+            f"The disk of member {named} is almost full, or its kubelet would soon evict pods. Free space on it first, "
+            "or set spec.log.reserveBytes."
+        )
         return Unprepared("Checking", why, "DiskLow")
     if facts.spec.backup is not None and facts.spec.upgrade.needs_backup:
         wanted, stored = operation.log_position, facts.backup
@@ -83,6 +87,14 @@ def why_unprepared(
             return Unprepared("Pulling", why, "ImageFailed")
         return Unprepared("Pulling", f"The Kubernetes nodes of the members are pulling {facts.spec.image}.")
     return None
+
+
+def _lacks_space(facts: ClusterFacts, member: Member) -> bool:
+    """Return whether a member has reached its reserve, or would with its next pod."""
+    node, eviction = facts.nodes.get(member.id), eviction_of(facts.spec, member)
+    if node is None or eviction is None or node.free_bytes is None:
+        return node is not None and node.is_disk_low
+    return node.is_disk_low or node.free_bytes < eviction[1] + facts.spec.log.reserve_bytes
 
 
 def finalized_version(facts: ClusterFacts) -> int:

@@ -1,6 +1,7 @@
 """Keeps a copy of each cluster's record in the operator's namespace, since data outlives the cluster's own namespace.
 
-1. Once a member has data, the copy is written before each change of the record. It also lists the places of the data.
+1. Once a member has data, the copy is written before each change of the record. It also lists the places of the data,
+   and the volume of each claim.
 2. A resource with neither record nor status continues the copied cluster, if its members would use the same places.
 3. Otherwise it waits and names these places, until a person restores that cluster or lists it in `ignoreClusters`.
 4. The copy is deleted with the data.
@@ -13,15 +14,18 @@ import json
 from sequencer_operator.api.cluster import StorageType
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, Reason
+from sequencer_operator.plan.cluster.volumes import own_volumes
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import (
-    CLUSTER_LABEL,
     MANAGED_BY,
     PART_LABEL,
     claim_name,
     covers,
     record_copy_name,
 )
+
+STORAGE_KEY = "storage"
+VOLUMES_KEY = "volumes.json"
 
 
 def places_of(facts: ClusterFacts, identity: Identity) -> str:
@@ -38,6 +42,7 @@ def _claims(facts: ClusterFacts, identity: Identity) -> list[str]:
 
 def plan_copy(facts: ClusterFacts, identity: Identity, record: JsonObject) -> list[Action]:
     """Write the copy of a record. A cluster without data leaves the copy of an earlier one as it is."""
+    volumes = json.dumps({claim: one.name for claim, one in sorted(own_volumes(facts, identity).items())})
     copy = {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -46,7 +51,7 @@ def plan_copy(facts: ClusterFacts, identity: Identity, record: JsonObject) -> li
             "namespace": facts.operator_namespace,
             "labels": {**MANAGED_BY, PART_LABEL: "record-copy"},
         },
-        "data": record["data"] | {"places": places_of(facts, identity)},
+        "data": record["data"] | {"places": places_of(facts, identity), VOLUMES_KEY: volumes},
     }
     if covers(facts.record_copy, copy["data"]) or not any(one.is_initialised for one in identity.members):
         return []
@@ -76,20 +81,24 @@ def earlier_cluster(facts: ClusterFacts) -> str | None:
 
 
 def finds_data(facts: ClusterFacts, copied: Identity) -> bool:
-    """Return whether the members would look for the data of the copied cluster where it is."""
-    has_claims = facts.spec.storage.type is StorageType.HOST or facts.claims.keys() >= {
-        *_claims(facts, copied)
-    }
+    """Return whether the members would look for the data of the copied cluster where it is, and a majority has it."""
+    needed = {claim_name(facts.owner.name, one.id) for one in copied.members if one.is_initialised}
+    found = needed & {*facts.claims, *facts.volumes}
+    has_claims = (
+        facts.spec.storage.type is StorageType.HOST or found == needed or 2 * len(found) > len(copied.members)
+    )
     return has_claims and facts.record_copy.get("places") == places_of(facts, copied)
 
 
 def explain_missing_data(facts: ClusterFacts, cluster: str) -> str:
     """Explain why no member starts, and name the ways on; the one that loses nothing comes first."""
     restore = {"restore": {"cluster": cluster, "replace": True, "assumeDead": True}}
+    named = json.loads(facts.record_copy.get(VOLUMES_KEY, "{}"))
+    volumes = ", ".join(name for claim, name in named.items() if claim not in facts.volumes)
     return (
         f"No member starts, because cluster {cluster} had this name, and the members would not find its data in "
-        f"{facts.record_copy.get('places')}. To continue with that data, give spec.storage its earlier values, and "
-        f"create deleted claims again for their retained volumes, with the label {CLUSTER_LABEL}={facts.owner.name}. "
+        f"{facts.record_copy.get('places')}. To continue with that data, give spec.storage its earlier values"
+        f"{volumes and f', and create the missing PersistentVolumes {volumes} again'}. "
         "If the data is gone and you have a backup, set "
         f"spec.backup, and spec.bootstrap to {json.dumps(restore)}. To begin with an empty log instead, add "
         f"{json.dumps([cluster])} to spec.bootstrap.ignoreClusters."

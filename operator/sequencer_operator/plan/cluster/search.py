@@ -70,7 +70,7 @@ class _Answer(BaseModel):
 class Wait(NamedTuple):
     """Why no member may start yet, as reason and message of the condition `Ready`."""
 
-    reason: Literal["DataMissing", "SearchingBackup", "BackupFound", "BackupUnknown"]
+    reason: Literal["DataMissing", "NoStorageClass", "SearchingBackup", "BackupFound", "BackupUnknown"]
     message: str
 
 
@@ -78,6 +78,13 @@ def why_not_founded(facts: ClusterFacts, identity: Identity) -> Wait | None:
     """Return what the founders wait for; None if they have data, restore it, or may begin with an empty log."""
     if (earlier := _missed_cluster(facts, identity)) is not None:
         return Wait("DataMissing", explain_missing_data(facts, earlier))
+    if (kind := _other_storage(facts, identity)) is not None:
+        why = f"cluster {identity.cluster} has its data on storage of type {kind}"
+        return Wait(
+            "DataMissing", f"No member starts, because {why}. Remove spec.storage.type, to continue with it."
+        )
+    if facts.storage_classes is not None:
+        return _without_class(facts.storage_classes)
     if not _would_begin_empty(facts, identity):
         return None
     pod, name = _current_pod(facts, identity), _pod_name(facts)
@@ -126,6 +133,18 @@ def _missed_cluster(facts: ClusterFacts, identity: Identity) -> str | None:
     return None if is_meant else earlier
 
 
+def _other_storage(facts: ClusterFacts, identity: Identity) -> str | None:
+    """Return the recorded type of storage, if the members have their data there, and a new resource names another."""
+    recorded = facts.identity
+    if (
+        recorded is None
+        or recorded.cluster != identity.cluster
+        or recorded.storage == facts.spec.storage.type
+    ):
+        return None
+    return recorded.storage if any(one.is_initialised for one in identity.members) else None
+
+
 # fault: empty-cluster-beside-its-backup
 def _would_begin_empty(facts: ClusterFacts, identity: Identity) -> bool:
     """Return whether the operator would create or change the StatefulSet of a founder that starts an empty log."""
@@ -155,6 +174,15 @@ def _candidates(facts: ClusterFacts, answer: _Answer) -> dict[str, str]:
         # The others come into view once these are ignored.
         return answer.newest
     return {cluster: end for cluster, end in answer.newest.items() if cluster not in facts.search.others}
+
+
+def _without_class(classes: tuple[str, ...]) -> Wait:
+    step = f"Set spec.storage.className to one of {', '.join(classes)}" if classes else "Create one"
+    return Wait(
+        "NoStorageClass",
+        f"No member starts, because Kubernetes has no default storage class for their volumes. {step}. To keep the log "
+        "on the disks of the Kubernetes nodes instead, set spec.storage.type to Host.",
+    )
 
 
 def _found(facts: ClusterFacts, stored: dict[str, str]) -> Wait:

@@ -53,8 +53,10 @@ from sequencer_operator.plan.cluster.rollout import lacks_identity
 from sequencer_operator.plan.cluster.salvage import salvage_claims
 from sequencer_operator.plan.cluster.search import why_not_founded
 from sequencer_operator.plan.cluster.secondary import secondary_claims, secondary_state
+from sequencer_operator.plan.cluster.storage import with_storage
 from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
 from sequencer_operator.plan.cluster.trial import divergence_to_record
+from sequencer_operator.plan.cluster.volumes import move_claim
 from sequencer_operator.plan.cluster.zones import zone_claims
 from sequencer_operator.plan.conditions import PLACED, REFERENCES_FOUND, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
@@ -98,6 +100,7 @@ _REPLACE = {
 
 def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
     """Compute the status of a cluster. Equal facts give an equal status, which need not be written again."""
+    facts = with_storage(facts)
     found = found_identity(facts)
     if isinstance(found, str):
         return _without_place(facts, found)
@@ -128,6 +131,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         observed_generation=facts.owner.generation,
         cluster_id=identity.cluster,
         image=identity.image,
+        storage="Host" if facts.spec.storage.type is StorageType.HOST else "Claim",
         phase="Secondary" if is_waiting else _phase(facts, identity, health, operation),
         ready=f"{len(facts.secondaries if is_waiting else health.healthy)}/{facts.spec.replicas}",
         replicas=len(identity.members),
@@ -438,6 +442,9 @@ def _ready(
 def _placement(facts: ClusterFacts, identity: Identity, health: Health) -> Claim:
     if why := why_no_ports(facts, identity):
         return Claim(PLACED, False, "PortsTaken", why)
+    are_replaced = health.has_quorum and replaces_lost(facts.spec, identity)
+    if (moving := move_claim(facts, identity, are_replaced=are_replaced)) is not None:
+        return moving
     if blocked := why_not_replaced(facts, identity, health):
         member, why = blocked
         return Claim(PLACED, False, "ReplacementBlocked", why, ConditionFacts(member=member))
@@ -466,7 +473,12 @@ def _placement(facts: ClusterFacts, identity: Identity, health: Health) -> Claim
 
 
 def _backup_missing(facts: ClusterFacts) -> Iterator[Claim]:
-    if facts.spec.storage.type is StorageType.HOST and facts.spec.backup is None:
+    if facts.spec.backup is not None:
+        return
+    if facts.spec.storage.type is StorageType.CLAIM:
+        why = "The log exists only on the volumes of the members, and fills them. Set spec.backup."
+        yield Claim("BackupMissing", True, "VolumesOnly", why)
+    else:
         yield Claim(
             "BackupMissing",
             True,
