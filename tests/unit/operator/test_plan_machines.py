@@ -432,7 +432,9 @@ def test_a_member_whose_volume_is_gone_leaves_first(phase, volume, is_lost):
     world.step()
     facts = world.facts()
     loose = replace(
-        facts.identity, members=tuple(replace(one, kube_node="") for one in facts.identity.members)
+        facts.identity,
+        storage="Claim",
+        members=tuple(replace(one, kube_node="") for one in facts.identity.members),
     )
     facts = replace(facts, spec=spec(**VOLUMES), identity=loose, lost_volumes=lost)
     changes = [words(one) for one in plan_cluster(facts) if isinstance(one, ChangeMember)]

@@ -84,6 +84,25 @@ def test_a_cluster_that_is_deleted_with_its_data_gives_back_the_policy_of_its_vo
     assert policies == [{"persistentVolumeReclaimPolicy": "Delete"}] * 3
 
 
+def test_a_volume_that_cannot_be_retained_is_named_and_stops_no_other_work():
+    world = settled(storage={})
+    world.spec = spec(storage={}, restart="now")
+
+    def facts():
+        return replace(world.facts(), claims=CLAIMS, volumes=volumes(policy="Delete"))
+
+    for _ in range(3):
+        world.refuse(
+            next(one for one in plan_cluster(facts()) if "of-data" in words(one)), "a policy forbids it"
+        )
+    planned = [*map(words, plan_cluster(facts()))]
+    assert "Outdated" in " ".join(planned[:-3]) and all("of-data" in one for one in planned[-3:])
+    assert any(
+        one.status == "False" and "a policy forbids it" in one.message
+        for one in judge_cluster(facts()).conditions
+    )
+
+
 def test_a_cluster_that_begins_anew_gets_no_volume_of_the_earlier_one():
     old = settled(storage={})
     world = World(spec(storage={}, bootstrap={"ignoreClusters": [old.status.cluster_id]}))

@@ -102,7 +102,8 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
         manifest, keys = credentials_manifest(facts)
         actions.append(CreateCredentials(manifest=manifest, keys=keys, reason=Reason.MISSING))
     record = identity_manifest(facts, identity)
-    actions += plan_retention(facts, identity) + plan_copy(facts, identity, record)
+    retention, is_put_off = plan_retention(facts, identity), _is_retention_refused(facts, identity)
+    actions += ([] if is_put_off else retention) + plan_copy(facts, identity, record)
     if not covers(facts.objects.get(("ConfigMap", members_name(facts.owner.name))), record):
         actions.append(
             ApplyObject(manifest=record, reason=Reason.MISSING if facts.identity is None else Reason.RECORDED)
@@ -148,7 +149,14 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
         + plan_volumes(facts, identity)
         + plan_opening(facts, identity)
         + ([] if steps else plan_learners(facts, identity) + plan_leader(facts, identity, health))
+        + (retention if is_put_off else [])
     )
+
+
+def _is_retention_refused(facts: ClusterFacts, identity: Identity) -> bool:
+    """Return whether that refusal would stop all other work for a cluster that serves, such as its certificates."""
+    refusal, has_formed = facts.writes.refusal, all(one.is_initialised for one in identity.founders)
+    return has_formed and refusal is not None and refusal.kind == "PersistentVolume"
 
 
 def _comparison(facts: ClusterFacts, health: Health) -> list[Action]:
