@@ -52,7 +52,9 @@ def test_the_manifests_to_copy_keep_their_promises(
 ) -> None:
     is_static = provider.name == "local" and has_exclusive_cores()
     storage.grant(namespace)
-    own = SMALL | {"backup": {"stores": storage.backup["stores"]}}
+    secret = json.loads(namespace.run("get", "secret", storage.backup["credentialsSecret"], "--output=json"))
+    namespace.apply(json.dumps(secret | {"metadata": {"name": "replica-credentials"}}))
+    own = SMALL | {"storage": {}, "backup": {"stores": storage.backup["stores"]}}
     if is_static:
         del own["resources"]
     apply(namespace, read("production.yaml"), own)
@@ -67,6 +69,9 @@ def test_the_manifests_to_copy_keep_their_promises(
         status = namespace.kubectl.get("pod", cluster.pod(member), "--namespace", namespace.name)["status"]
         assert (status["qosClass"], status["hostIP"]) == ("Guaranteed", address.rpartition(":")[0])
     check_canary(cluster)
+    for part, wanted in (("replica", "replica-credentials"), ("backup", "backup-credentials")):
+        selected = f"--selector=sequencer.dev/part={part}", "--output=jsonpath={..envFrom[*].secretRef.name}"
+        assert set(namespace.run("get", "pods", *selected).split()) == {wanted}
     resource.wait_for_condition("BackupReady", "True")
     if is_static:
         check_cores(cluster)
