@@ -5,10 +5,9 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 MAKEFLAGS += --no-builtin-rules
 
-# The system's Python installs uv and runs small scripts; everything else runs in .venv. The Python of a distribution
-# comes first: it is built with profile-guided optimisation, so it is faster than a default build from the sources.
-PYTHON ?= $(shell for p in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11; do \
-	"$$p" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$p"; break; }; done)
+# The host's Python installs uv and runs small scripts; everything else runs in .venv.
+PYTHON ?= $(shell for p in python3.15 python3; do \
+	"$$p" -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null && { echo "$$p"; break; }; done)
 CARGO_HOME ?= $(HOME)/.cargo
 export PYTHON
 export PATH := $(CARGO_HOME)/bin:$(PATH)
@@ -85,7 +84,7 @@ K ?=
 # Command that `make soak-kind` runs in place of its tests, such as RUN='make e2e K=word'.
 RUN ?=
 
-.PHONY: help setup build docs fix gen unit test test-more rust-tests released-build test-pythons $(TEST) $(TEST_MORE) $(OTHER_LIVES) \
+.PHONY: help setup build docs fix gen unit test test-more rust-tests released-build $(TEST) $(TEST_MORE) $(OTHER_LIVES) \
 	sim-mutations bench-core soak soak-list soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
@@ -159,9 +158,6 @@ test-python: setup  ## Run the unit and property tests in Python.
 
 test-contract: setup  ## Check that pages, generated files, stubs and types agree with the code.
 	$(PYTEST) tests/contract tests/typing
-
-test-pythons: setup  ## Run the unit tests on the oldest Python, that of the images and the newest. PYTHONS="3.12 3.14" selects others.
-	$(BIN)/python scripts/other_pythons.py
 
 test-essential: setup  ## Run the most telling tests of real processes, which have the marker `essential`.
 	$(PYTEST) -n 4 --dist loadfile -m 'essential and not soak' $$(grep -rl --include='test_*.py' mark.essential tests/process)
@@ -274,7 +270,7 @@ audit: setup  ## Check the dependencies for licences and known flaws; needs the 
 	UV=$(UV) scripts/audit.sh
 
 $(UV): scripts/bootstrap_uv.py scripts/uv.txt
-	@test -n "$(PYTHON)" || { echo "Python 3.11 or later is needed; install it, or name one with PYTHON=..." >&2; exit 1; }
+	@test -n "$(PYTHON)" || { echo "Python 3.15 or later is needed; install it, or name one with PYTHON=..." >&2; exit 1; }
 	"$(PYTHON)" scripts/bootstrap_uv.py .cache/uv-bootstrap
 	@touch $@
 

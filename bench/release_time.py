@@ -25,7 +25,7 @@ from released.build import LATEST, released_build
 
 from e2e.bring_up import bring_up
 from e2e.cluster import Provider, choose_provider, programs, until
-from e2e.faulty_nodes import load_released, released_operator, released_packages
+from e2e.faulty_nodes import load_released, released_operator, released_root
 from e2e.images import IMAGES
 from e2e.images.variants import load_variant
 from e2e.installation import Installation
@@ -47,8 +47,9 @@ _CANARY = '{ approval = "Automatic", minMessages = 0, minSeconds = 1 }'
 
 def build(provider: Provider, release: str | None, version: int, folder: Path) -> tuple[str, str]:
     """Load an image of the example of a release, or of this build; return its name and its manifests."""
-    packages = [] if release is None else [released_packages()]
-    package = Path(sequencer.__file__).parent if release is None else packages[0] / "sequencer"
+    root = None if release is None else released_root()
+    own = Path(sequencer.__file__).parent
+    package = next(root.glob("opt/sequencer/lib/python*/site-packages/sequencer")) if root else own
     project = shutil.copytree(package / "local/payments", folder / str(version))
     listed = _PROJECT.format(version=version, canary=_CANARY, small='resources = { cpu = "100m" }')
     (project / "pyproject.toml").write_text(listed, encoding="utf-8")
@@ -58,7 +59,7 @@ def build(provider: Provider, release: str | None, version: int, folder: Path) -
     python = sys.executable if release is None else released_build().python
     command = [python, "-B", "-P", "-m", "sequencer.cli", "manifests", "--image", image]
     manifests = subprocess.run(command, cwd=project, stdout=subprocess.PIPE, text=True, check=True).stdout
-    return load_variant(provider, "sequencer-node", image, project, *packages), manifests
+    return load_variant(provider, "sequencer-node", image, project, root=root), manifests
 
 
 def apply(namespace: Namespace, image: str, manifests: str, version: int) -> float:

@@ -23,7 +23,7 @@ import msgspec
 from sequencer.types import FrameKind
 
 from e2e.cluster import ClusterError, Provider, until
-from e2e.faulty_nodes import released_packages
+from e2e.faulty_nodes import released_root
 from e2e.images.variants import load_variant
 from e2e.object_store import ObjectStorage
 from e2e.operated_cluster import OperatedCluster, Resource
@@ -240,8 +240,8 @@ class Application:
 
     def build(self, release: Release, *, is_released: bool = False) -> None:
         """Load the image of a release onto all Kubernetes nodes, perhaps with the latest release of sequencer."""
-        packages = [released_packages()] if is_released else []
-        load_variant(self._provider, "sequencer-node", release.image, release.write(self._folder), *packages)
+        root = released_root() if is_released else None
+        load_variant(self._provider, "sequencer-node", release.image, release.write(self._folder), root=root)
 
     def plan(self, release: Release, deployed: Release) -> dict[str, Any]:
         """Return the JSON of `sequencer plan`."""

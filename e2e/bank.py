@@ -16,7 +16,7 @@ from support.operator.bank_code import EXPECTED, OPENING, POISON, SPEC, Paid, Pa
 
 from e2e.canaries import STEP_S, canary_of, wait
 from e2e.cluster import Provider
-from e2e.faulty_nodes import released_packages
+from e2e.faulty_nodes import released_root
 from e2e.images import image_named
 from e2e.images.variants import load_variant
 from e2e.operated_cluster import OperatedCluster, Resource
@@ -53,8 +53,8 @@ def load_banks(provider: Provider, *versions: int, is_released: bool = False) ->
             # Tests that run side by side load the same tags, which must then have the same digests.
             for path in (code, *code.rglob("*")):
                 os.utime(path, (0, 0))
-            folders = [code, released_packages()] if is_released else [code]
-            load_variant(provider, "sequencer-node", bank_image(version, is_released=is_released), *folders)
+            root = released_root() if is_released else None
+            load_variant(provider, "sequencer-node", bank_image(version, is_released=is_released), code, root=root)
 
 
 def bank_image(version: int, *, is_released: bool = False) -> str:

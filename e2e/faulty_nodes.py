@@ -1,6 +1,7 @@
 """Images for tests of upgrades: faulty nodes, and the node and the operator of the latest release."""
 
 import dataclasses
+import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +13,6 @@ from e2e.cluster import Provider, until
 from e2e.cluster.cache import REPOSITORY, cache_root, locked
 from e2e.images.build import docker_or_buildah, run
 from e2e.images.variants import load_variant
-from e2e.images.wheels import system_python
 from e2e.installation import Installation
 from e2e.namespaces import POD_WAIT_S
 
@@ -54,7 +54,7 @@ def load_faulty(provider: Provider, fault: str) -> str:
 def load_released(provider: Provider) -> str:
     """Load the node's image of the latest release, and return its name."""
     reference = f"localhost/sequencer-node:{LATEST}"
-    return load_variant(provider, "sequencer-node", reference, released_packages())
+    return load_variant(provider, "sequencer-node", reference, root=released_root())
 
 
 @contextmanager
@@ -85,18 +85,25 @@ def _change(operator: Installation, tag: str) -> None:
     until(f"the operator {tag} is active", is_active, limit_s=POD_WAIT_S, look=look)
 
 
-def released_packages() -> Path:
-    """Return a folder with the packages of the latest release, built for the Python and the C library of the images."""
-    if docker_or_buildah() != "docker":
-        environment = released_build(system_python()).python.parents[1]
-    else:
-        root = cache_root() / "released" / f"{COMMIT[:12]}-docker"
-        with locked(root.with_suffix(".lock")), tempfile.TemporaryDirectory(dir=root.parent) as folder:
-            if not root.exists():
-                export(REPOSITORY, source := Path(folder, "source"))
-                stage = (f"--file={source}/node/Dockerfile", "--target=installed", f"--output={folder}/root")
-                run(["docker", "build", *stage, str(source)])
-                Path(folder, "root/opt/sequencer").rename(root)
-        environment = root
-    (packages,) = environment.glob("lib/python*/site-packages")
-    return packages
+def released_root() -> Path:
+    """Return the files that turn the node's image into that of the latest release: its packages, and its Python."""
+    builder = docker_or_buildah()
+    root = cache_root() / "released" / f"{COMMIT[:12]}-root-{builder}"
+    with locked(root.with_suffix(".lock")), tempfile.TemporaryDirectory(dir=root.parent) as folder:
+        if root.exists():
+            return root
+        made = Path(folder, "root")
+        if builder == "docker":
+            export(REPOSITORY, source := Path(folder, "source"))
+            stage = (f"--file={source}/node/Dockerfile", "--target=installed", f"--output={folder}/whole")
+            run(["docker", "build", *stage, str(source)])
+            for name in ("opt/sequencer", "usr/local"):
+                shutil.copytree(Path(folder, "whole", name), made / name, symlinks=True)
+        else:
+            # The base image has the distribution's Python too. The commands of the image have the right first lines.
+            commands = shutil.ignore_patterns("sequencer", "kubectl-sequencer")
+            built, copy = released_build().python.parents[1], made / "opt/sequencer"
+            shutil.copytree(built / "bin", copy / "bin", symlinks=True, ignore=commands)
+            shutil.copytree(built / "lib", copy / "lib")
+            shutil.copy(built / "pyvenv.cfg", copy)
+        return made.rename(root)

@@ -28,7 +28,7 @@ from e2e.publishing import Publishing
 from e2e.test_installation import run_the_example
 
 VERSION = read_version(REPOSITORY)
-WHEEL = f"sequencer_node-{VERSION}-cp311-abi3-manylinux_2_28_{os.uname().machine}.whl"
+WHEEL = f"sequencer_node-{VERSION}-cp315-abi3-manylinux_2_28_{os.uname().machine}.whl"
 
 
 def make(dist, *words):

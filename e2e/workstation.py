@@ -48,7 +48,7 @@ def workstation(folder: Path, namespace: Namespace) -> Iterator[Workstation]:
         folder_of_wheels("sequencer-node", print),
     )
     uv = [str(REPOSITORY / ".cache/uv-bootstrap/bin/uv"), "--quiet", "--no-config"]
-    subprocess.run([*uv, "venv", "--python", "/usr/bin/python3", programs.parent], check=True)
+    subprocess.run([*uv, "venv", "--python", sys.executable, programs.parent], check=True)
     install: list[str | Path] = [
         "pip",
         "install",

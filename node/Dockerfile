@@ -2,12 +2,12 @@
 #
 #   docker build --file node/Dockerfile --tag localhost/sequencer-node:dev .
 #
-# The context is the repository. BASE_IMAGE needs Python 3.11 or later, and glibc no older than that of RUST_IMAGE.
+# The context is the repository. BASE_IMAGE needs Python 3.15 or later, and glibc no older than that of RUST_IMAGE.
 # `--build-context wheels=FOLDER` takes the place of the stage of that name, so that nothing is compiled here:
 # FOLDER is what scripts/collect_wheels.sh has made, with what pip has downloaded from its requirements.txt.
 
-ARG BASE_IMAGE=docker.io/library/python:3.13-slim-bookworm
-ARG RUST_IMAGE=docker.io/library/rust:1.95.0-bookworm
+ARG BASE_IMAGE=docker.io/library/python:3.15-slim-bookworm
+ARG RUST_IMAGE=docker.io/library/rust:1.100.1-bookworm
 
 FROM ${RUST_IMAGE} AS compiled
 RUN apt-get update && apt-get install --yes --no-install-recommends python3 python3-venv \
@@ -16,7 +16,8 @@ WORKDIR /source
 COPY scripts/uv.txt scripts/uv.txt
 RUN python3 -m venv /uv && /uv/bin/pip install --no-cache-dir --require-hashes --requirement scripts/uv.txt
 COPY . .
-RUN PATH="/uv/bin:$PATH" scripts/collect_wheels.sh sequencer-node /wheels
+# The Python of this stage is too old for the wheel, so uv downloads that of .python-version.
+RUN PATH="/uv/bin:$PATH" UV_PYTHON_DOWNLOADS=automatic scripts/collect_wheels.sh sequencer-node /wheels
 
 # By the base's own Python, since some of the wheels are for one version of it.
 FROM ${BASE_IMAGE} AS downloaded

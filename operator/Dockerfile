@@ -2,11 +2,11 @@
 #
 #   docker build --file operator/Dockerfile --tag localhost/sequencer-operator:dev .
 #
-# The build context is the repository. BASE_IMAGE needs Python 3.11 or later.
+# The build context is the repository. BASE_IMAGE needs Python 3.15 or later.
 # `--build-context wheels=FOLDER` replaces the stage `wheels`. FOLDER must contain the output of
 # scripts/collect_wheels.sh, and the wheels that pip has downloaded from its requirements.txt.
 
-ARG BASE_IMAGE=docker.io/library/python:3.13-slim-bookworm
+ARG BASE_IMAGE=docker.io/library/python:3.15-slim-bookworm
 
 FROM ${BASE_IMAGE} AS downloaded
 WORKDIR /source

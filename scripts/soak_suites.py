@@ -49,7 +49,6 @@ _STEPS = {
         f"FUZZ_EXAMPLES=20000 {_PYTEST} -n auto --dist worksteal --hypothesis-profile=soak tests/property",
         f"{_PYTEST} -n auto --dist worksteal -m soak {MARKED['property']}",
     ],
-    "pythons": ["$MAKE test-pythons"],
     "process": [
         ".cache/uv-bootstrap/bin/uv sync --locked --inexact --group fuzz --quiet",
         f"{_PYTEST} -n 2 --dist loadfile -m soak {MARKED['process']}",

@@ -22,7 +22,6 @@ jobs:
           - life-fix
           - life-operator
           - life-readers
-          - pythons
           - sim
     env:
       SUITE: ${{ matrix.suite }}

@@ -43,6 +43,7 @@ jobs:
         with:
           name: dist
           path: dist
+      - uses: ./.github/actions/prepare
       - name: Log in to the registry
         run: |
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
@@ -68,5 +69,6 @@ jobs:
         with:
           name: dist
           path: dist
+      - uses: ./.github/actions/prepare
       - run: make .cache/uv-bootstrap/bin/uv
       - run: .cache/uv-bootstrap/bin/uv publish --trusted-publishing always dist/*.whl

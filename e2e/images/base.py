@@ -2,12 +2,13 @@
 
 With Docker, the official Python image is used instead (`BASE_IMAGE` in the Dockerfiles). Without Docker no image can be
 pulled, so `debootstrap` downloads a minimal system from the mirror that apt uses. The image has the same release as
-this host, so modules compiled here find the matching C library.
+this host, so modules compiled here find the matching C library. Its `python3` is a copy of the Python that runs here.
 """
 
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +17,8 @@ from e2e.cluster.cache import cache_root, key_of, locked
 from e2e.cluster.errors import ClusterError
 
 INCLUDED = "python3,ca-certificates"
+"""The distribution's Python brings the libraries that another build of Python links, and runs the latest release."""
+PYTHON = Path(sys.base_prefix).resolve()
 LEFT_OUT = (
     "usr/share/doc",
     "usr/share/man",
@@ -56,12 +59,14 @@ def root_archive(say: Callable[[str], None]) -> Path:
         ClusterError: debootstrap failed. The message contains the end of its output.
     """
     suite, mirror = machine_release()
-    archive = cache_root() / "images" / f"base-{suite}-{key_of(suite, INCLUDED, ' '.join(LEFT_OUT))}.tar"
+    key = key_of(suite, INCLUDED, *LEFT_OUT, str(PYTHON), sys.version)
+    archive = cache_root() / "images" / f"base-{suite}-{key}.tar"
     with locked(archive.with_suffix(".lock")):
         if not archive.exists():
             say(f"building a base image of {suite}")
             with tempfile.TemporaryDirectory(dir=archive.parent) as folder:
                 bootstrap(Path(folder) / "root", suite, mirror, INCLUDED)
+                _copy_python(Path(folder) / "root")
                 partial = Path(folder) / "root.tar"
                 names = ["--sort=name", "--numeric-owner", "--one-file-system"]
                 _run("tar", "--create", *names, f"--file={partial}", f"--directory={folder}/root", ".")
@@ -88,6 +93,25 @@ def bootstrap(root: Path, suite: str, mirror: str, packages: str) -> None:
     for name in ("etc/hostname", "etc/resolv.conf"):
         (root / name).unlink(missing_ok=True)
         (root / name).touch()
+
+
+def _copy_python(root: Path) -> None:
+    """Make the Python of this process the `python3` of a system, without the packages that are installed in it."""
+    if PYTHON == Path("/usr"):
+        return
+    # A build of Python finds its libraries, certificates and time zones by absolute paths, so it keeps its place.
+    target = root / PYTHON.relative_to("/")
+    unused = shutil.ignore_patterns("site-packages", "test", "idlelib", "tcl*", "tk*", "*.a", "*.opt-?.pyc")
+    for name in ("lib", "ssl", "share/zoneinfo"):
+        if (PYTHON / name).is_dir():
+            shutil.copytree(PYTHON / name, target / name, symlinks=True, ignore=unused, dirs_exist_ok=True)
+    program = Path("bin", f"python{sys.version_info.major}.{sys.version_info.minor}")
+    (target / "bin").mkdir(exist_ok=True)
+    shutil.copy2(PYTHON / program, target / program)
+    for folder in target.relative_to(root).parents:
+        (root / folder).chmod(0o755)
+    for name in ("python", "python3"):
+        (root / "usr/local/bin" / name).symlink_to(PYTHON / program)
 
 
 def _run(*words: str) -> None:

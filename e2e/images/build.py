@@ -6,6 +6,7 @@ The name of an archive contains a hash of its inputs, so unchanged images are no
 import io
 import json
 import os
+import platform
 import shutil
 import subprocess
 import tarfile
@@ -24,6 +25,8 @@ from .s3_program import build_s3_program
 from .wheels import download, files_of, folder_of_downloads, folder_of_wheels, source_key
 
 BASE = "localhost/sequencer-base:dev"
+_PYTHON = f"PYTHON_VERSION={platform.python_version()}"
+"""As in the official images of Python. The bill of materials reads it."""
 _FORMAT = "both names"
 """Part of the key of each archive; a new value makes all cached archives outdated."""
 
@@ -234,7 +237,7 @@ def _with_docker(image: Image, sources: Sources, offline_base: Path | None, arch
     with tempfile.TemporaryDirectory(dir=archive.parent, prefix="docker-") as folder:
         arguments = _arguments(image, sources, Path(folder))
         if offline_base is not None:
-            run(["docker", "import", str(offline_base), BASE])
+            run(["docker", "import", f"--change=ENV {_PYTHON}", str(offline_base), BASE])
             # BuildKit looks up the image of a stage even if a build context replaces the stage.
             arguments += [f"--build-arg={name}_IMAGE={BASE}" for name in ("RUST", "PIP", "GO")]
         run(["docker", "build", *(f"--tag={one}" for one in image.references[1:]), *arguments])
@@ -268,6 +271,7 @@ def _with_buildah(image: Image, sources: Sources, archive: Path) -> None:
         if base is not None:
             container = run([*buildah, "from", "scratch"]).strip()
             run([*buildah, "add", "--quiet", container, str(base), "/"])
+            run([*buildah, "config", "--env", _PYTHON, container])
             run([*buildah, "commit", "--quiet", container, BASE])
         elif parent is not None:
             run([*buildah, "pull", "--quiet", f"docker-archive:{parent}"])

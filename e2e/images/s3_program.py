@@ -23,7 +23,7 @@ def build_s3_program() -> Path:
         if not program.exists():
             if shutil.which("go") is None:
                 raise ClusterError(
-                    "Go 1.25 or later is missing, which builds the S3 server of the tests: install it from go.dev"
+                    "Go 1.27 or later is missing, which builds the S3 server of the tests: install it from go.dev"
                 )
             made = program.with_suffix(".new")
             command = [*go_build(), "-ldflags=-s -w", "-o", str(made), "."]

@@ -14,21 +14,32 @@ from e2e.images.build import build_all
 _FOLDER = "opt/variant"
 
 
-def load_variant(provider: Provider, image: str, reference: str, *modules: Path) -> str:
+def load_variant(
+    provider: Provider, image: str, reference: str, *modules: Path, root: Path | None = None
+) -> str:
     """Load a variant of one of the project's images onto all Kubernetes nodes, and return `reference`, its name."""
     with tempfile.TemporaryDirectory() as folder:
         archive = Path(folder) / "image.tar"
-        write_variant(build_all([image], print)[image], modules, reference, archive)
+        write_variant(build_all([image], print)[image], modules, reference, archive, root)
         provider.load(archive)
     return reference
 
 
-def write_variant(archive: Path, modules: Iterable[Path], reference: str, target: Path) -> None:
-    """Write an archive with the image of `archive` under another name, with folders in its `PYTHONPATH`."""
+def write_variant(
+    archive: Path, modules: Iterable[Path], reference: str, target: Path, root: Path | None = None
+) -> None:
+    """Write an archive with the image of `archive` under another name, with folders in its `PYTHONPATH`.
+
+    Args:
+        root: A folder whose files replace those of the image.
+    """
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as files:
         for folder in modules:
             files.add(folder, _FOLDER, filter=_readable)
+        files.dereference = False
+        for folder in sorted(root.iterdir()) if root else ():
+            files.add(folder, folder.name, filter=_readable)
     with tarfile.open(archive) as old, tarfile.open(target, "w") as new:
         (manifest,) = json.loads(_read(old, "manifest.json"))
         config = json.loads(_read(old, manifest["Config"]))

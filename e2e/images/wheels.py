@@ -1,7 +1,6 @@
 """Builds the wheels of an image on this host, so that the build of the image compiles nothing again."""
 
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -11,7 +10,7 @@ from pathlib import Path
 from e2e.cluster.cache import REPOSITORY, cache_root, key_of, locked, mark_used
 from e2e.cluster.errors import ClusterError
 
-PIP = "pip==26.3"
+PIP = "pip==26.3.1"
 """Version of pip that installs the wheels in an image. It remains only in the image of the node."""
 
 SOURCES = {
@@ -78,29 +77,10 @@ def collect(package: str, folder: Path, variables: Mapping[str, str]) -> None:
 
 def download(requirements: Path, folder: Path) -> None:
     """Add the wheels of a requirements file and the wheel of pip to a folder, for the base image of this host."""
-    # The base image has the Python version of this host; that of uv may be another one.
-    python = system_python()
-    pip = ["uv", "tool", "run", "--quiet", "--python", python, "--from", PIP, "pip", "download", "--quiet"]
+    pip = ["uv", "tool", "run", "--quiet", "--python", sys.executable, "--from", PIP, "pip", "download", "--quiet"]
     into = ["--dest", str(folder), "--only-binary=:all:"]
     _run([*pip, *into, "--require-hashes", "--requirement", str(requirements)])
     _run([*pip, *into, "--no-deps", PIP])
-
-
-def system_python() -> str:
-    """Return the Python of this host's release, which the base image contains too."""
-    python = "/usr/bin/python3"
-    if not Path(python).exists():
-        raise ClusterError(
-            f"{python} is missing. Its version determines the wheels for the image: run `apt-get install python3`."
-        )
-    told = subprocess.run(
-        [python, "-c", "import sys; print(*sys.version_info[:2])"], capture_output=True, text=True, check=True
-    )
-    if tuple(map(int, re.findall(r"\d+", told.stdout))) < (3, 11):
-        raise ClusterError(
-            "The Python of this host is older than 3.11, so the image cannot be based on its release: use Docker."
-        )
-    return python
 
 
 def files_of(places: list[str]) -> list[bytes | str | Path]:

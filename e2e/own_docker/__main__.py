@@ -22,7 +22,7 @@ from support.processes.debian_programs import unpack
 from e2e.cluster import ClusterError, default_name
 from e2e.cluster.cache import REPOSITORY, cache_root
 from e2e.cluster.kind import KindProvider
-from e2e.faulty_nodes import released_packages
+from e2e.faulty_nodes import released_root
 
 from . import engine
 from .node_image import build_node_image
@@ -56,7 +56,7 @@ def docker_and_kind() -> Iterator[list[str]]:
         os.environ["E2E_KIND_IMAGE"] = build_node_image(say)
         # Commands in the engine's network can download nothing.
         step(sys.executable, "-m", "e2e", "--build")
-        released_packages()
+        released_root()
         unpack("docker-registry")
         yield own.enter
 

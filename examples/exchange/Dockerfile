@@ -6,7 +6,7 @@
 # replaces the stage `wheels`. FOLDER must contain the wheels of requirements.txt, and the wheel of pip.
 
 ARG BASE_IMAGE=localhost/sequencer-node:dev
-ARG PIP_IMAGE=docker.io/library/python:3.13-slim-bookworm
+ARG PIP_IMAGE=docker.io/library/python:3.15-slim-bookworm
 
 FROM ${PIP_IMAGE} AS downloaded
 COPY requirements.txt /requirements.txt

@@ -28,7 +28,7 @@ class _Connection(kopf.ConnectionInfo):
     """Connection that accepts the same CAs as the other client of the API server; see `process.load_config`."""
 
     def as_ssl_context(self) -> ssl.SSLContext:
-        """Return kopf's context, without the strict checks of Python 3.13."""
+        """Return kopf's context, without the strict checks of Python."""
         context = super().as_ssl_context()
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         return context

@@ -105,7 +105,7 @@ async def load_config() -> Configuration:
     except kube_config.ConfigException:
         await kube_config.load_kube_config()  # type: ignore[no-untyped-call]  # of the client
     configuration = Configuration.get_default()
-    # Python 3.13 refuses a CA without a key usage, as some Kubernetes clusters have; kubectl accepts it. Chain and name
+    # Python refuses a CA without a key usage, as some Kubernetes clusters have; kubectl accepts it. Chain and name
     # are still verified.
     configuration.disable_strict_ssl_verification = True
     return configuration

@@ -1,8 +1,4 @@
-"""Waits for an event with a timeout, and runs background tasks.
-
-`asyncio.wait_for` also has a timeout, but in Python 3.11 it swallows a cancellation that arrives together with the
-event. The cancelled task then continues.
-"""
+"""Waits for an event with a timeout, and runs background tasks."""
 
 import asyncio
 import contextlib

@@ -1,7 +1,7 @@
 // Pins the actionlint of scripts/check_workflows.py.
 module actionlint
 
-go 1.25.0
+go 1.27.0
 
 tool github.com/rhysd/actionlint/cmd/actionlint
 

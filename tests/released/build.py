@@ -19,6 +19,9 @@ LATEST: Final = "0.4.0"
 """The only release that must run beside the current build."""
 COMMIT: Final = "437373f2c25c1f2db0f7327f799431d724dc6f86"
 
+_PYTHONS: Final = ("/usr/bin/python3", "python3.13", "python3.12", "python3.11")
+_TAGS: Final = ("cpython-311", "cpython-312", "cpython-313")
+"""The Pythons on which that release works. The distribution's comes first, since the images of the tests have it too."""
 _UV = REPOSITORY / ".cache/uv-bootstrap/bin/uv"
 _CHEAP: Final = {
     # The tests put little load on this build. Assertions stay as in a release; a debug build would add more.
@@ -48,15 +51,13 @@ class Build:
 CURRENT: Final = Build("current", Path(sys.executable))
 
 
-def released_build(python: str = sys.executable) -> Build:
-    """Return the build of the latest release for an interpreter; make it first if it is missing.
+def released_build() -> Build:
+    """Return the build of the latest release, on a Python of its time; make it first if it is missing.
 
     Raises:
-        BuildError: This clone does not have the commit, or a build tool failed.
+        BuildError: This clone does not have the commit, the host has no such Python, or a build tool failed.
     """
-    tag = subprocess.check_output(
-        [python, "-c", "import sys; print(sys.implementation.cache_tag)"], text=True
-    ).strip()
+    python, tag = _old_python()
     folder = cache_root() / "released" / f"{COMMIT[:12]}-{tag}"
     with locked(folder.parent / "lock"):
         if not (folder / "whole").exists():
@@ -67,9 +68,19 @@ def released_build(python: str = sys.executable) -> Build:
     return Build(LATEST, folder / "venv/bin/python")
 
 
+def _old_python() -> tuple[str, str]:
+    for python in filter(None, map(shutil.which, _PYTHONS)):
+        ask = [python, "-c", "import sys; print(sys.implementation.cache_tag)"]
+        if (tag := subprocess.run(ask, capture_output=True, text=True, check=False).stdout.strip()) in _TAGS:
+            return python, tag
+    raise BuildError(f"Release {LATEST} needs Python 3.11, 3.12 or 3.13, and this host has none. Install one.")
+
+
 def _make(folder: Path, python: str) -> None:
     source = folder / "source"
     export(REPOSITORY, source)
+    # So that no second compiler is downloaded.
+    shutil.copy(REPOSITORY / "node/rust-toolchain.toml", source / "node")
     command = [
         str(_UV),
         "sync",

@@ -44,7 +44,6 @@ def pack(archive: tarfile.TarFile, name: str, directory: Path, patterns: Iterabl
 def unpack(release: str, archive: str, name: str, directory: Path) -> dict[str, Any]:
     """Copy the folder `name` of an archive into a directory, and return the content of its `facts.json`."""
     with tarfile.open(archive_path(release, archive)) as packed:
-        # The filters of `extract` are missing in Python 3.11.2, and newer versions warn without one.
         for member in packed:
             folder, _, path = member.name.partition("/")
             if folder == name and (content := packed.extractfile(member)):

@@ -1,6 +1,6 @@
 module sequencer.local/e2e
 
-go 1.24.0
+go 1.27.0
 
 replace k8s.io/api => k8s.io/api v0.34.2
 

@@ -1,8 +1,8 @@
-"""Reads annotations in the same way on each Python. From 3.14 on, they are computed on first use, which may fail."""
+"""Reads annotations. Python computes them on first use, which may fail."""
 
 import inspect
-import sys
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -13,24 +13,16 @@ def annotations_of(owner: Callable[..., object]) -> dict[str, object]:
 
     Names that exist only for type checkers are no error. They stay unresolved.
     """
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        try:
-            return annotationlib.get_annotations(owner)
-        except (NameError, AttributeError, TypeError):
-            found = annotationlib.get_annotations(owner, format=annotationlib.Format.FORWARDREF)
-            return {name: getattr(one, "__forward_arg__", one) for name, one in found.items()}
-    return inspect.get_annotations(owner)
+    try:
+        return get_annotations(owner)
+    except NameError, AttributeError, TypeError:
+        found = get_annotations(owner, format=Format.FORWARDREF)
+        return {name: getattr(one, "__forward_arg__", one) for name, one in found.items()}
 
 
 def signature_of(function: Callable[..., object]) -> inspect.Signature:
     """Return the parameters of a function. Its annotations are not computed, so they cannot fail."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return inspect.signature(function, annotation_format=annotationlib.Format.STRING)
-    return inspect.signature(function)
+    return inspect.signature(function, annotation_format=Format.STRING)
 
 
 def method_hints(method: Callable[..., object]) -> dict[str, Any]:
@@ -39,18 +31,13 @@ def method_hints(method: Callable[..., object]) -> dict[str, Any]:
     Raises:
         NameError: A name cannot be resolved.
     """
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        try:
-            annotationlib.get_annotations(method)
-        except (AttributeError, TypeError):
-            # A name was found in the finished class. Earlier versions have looked it up before the method existed.
-            texts = annotationlib.get_annotations(method, format=annotationlib.Format.STRING)
-            plain = inspect.unwrap(method)
-            cells = zip(
-                plain.__annotate__.__code__.co_freevars, plain.__annotate__.__closure__ or (), strict=True
-            )
-            enclosing = {name: cell.cell_contents for name, cell in cells}
-            return typing.get_type_hints(SimpleNamespace(__annotations__=texts), plain.__globals__, enclosing)
+    try:
+        get_annotations(method)
+    except AttributeError, TypeError:
+        # A name was found in the finished class, so look it up outside.
+        texts = get_annotations(method, format=Format.STRING)
+        plain = inspect.unwrap(method)
+        cells = zip(plain.__annotate__.__code__.co_freevars, plain.__annotate__.__closure__ or (), strict=True)
+        enclosing = {name: cell.cell_contents for name, cell in cells}
+        return typing.get_type_hints(SimpleNamespace(__annotations__=texts), plain.__globals__, enclosing)
     return typing.get_type_hints(method)

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
-JsonObject: TypeAlias = dict[str, Any]  # Python 3.11 has no `type` statement
+JsonObject = dict[str, Any]
 
 QUANTITY = r"^[0-9]+(\.[0-9]+)?(m|k|M|G|T|Ki|Mi|Gi|Ti)?$"
 """Kubernetes quantities without exponents."""

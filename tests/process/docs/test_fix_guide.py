@@ -33,7 +33,7 @@ def shell(script, directory, typed, exit_code):
 
 
 def test_a_quickfix_client_trades_through_the_loss_of_the_gateway(tmp_path, monkeypatch):
-    need("javac", package="default-jdk-headless")
+    need("javac", package="openjdk-25-jdk-headless")
     need("mvn", package="maven")
     monkeypatch.chdir(tmp_path)
     (port,) = free_ports(1)

@@ -62,7 +62,7 @@ def _compiled() -> Path:
     sources, jars = sorted(SOURCES.glob("*.java")), _fetched()
 
     def compile_into(folder: Path) -> None:
-        javac = [need("javac", package=JDK), *(f"-J{option}" for option in FRUGAL), "--release", "17"]
+        javac = [need("javac", package=JDK), *(f"-J{option}" for option in FRUGAL), "--release", "25"]
         maven.run([*javac, "-cp", str(jars / "*"), "-d", str(folder), *map(str, sources)])
 
     return maven.once(CACHE, "classes", key_of(jars.name, *sources), compile_into)

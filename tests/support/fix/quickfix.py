@@ -303,7 +303,7 @@ def tls_settings(
     """Convert PEM files into Java's stores, and return the settings of an initiator that uses them."""
     directory.mkdir(parents=True, exist_ok=True)
     trusted, own = directory / "trusted.p12", directory / "own.p12"
-    keytool = [need("keytool", package="default-jdk-headless"), *(f"-J{option}" for option in FRUGAL)]
+    keytool = [need("keytool", package="openjdk-25-jdk-headless"), *(f"-J{option}" for option in FRUGAL)]
     keytool += [
         "-importcert",
         "-noprompt",

@@ -53,9 +53,9 @@ def _go(folder: Path) -> str:
     if found := shutil.which("go"):
         return found
     if not shutil.which("micromamba"):
-        cannot_run("Go is missing, which builds the kstatus library: install Go 1.24 or later, or micromamba")
+        cannot_run("Go is missing, which builds the kstatus library: install Go 1.27 or later, or micromamba")
     create = ["micromamba", "create", "--yes", "--quiet", f"--root-prefix={folder}", f"--prefix={folder}/go"]
-    _run([*create, "--override-channels", "--channel=conda-forge", "go-nocgo>=1.24"])
+    _run([*create, "--override-channels", "--channel=conda-forge", "go-nocgo>=1.27"])
     return f"{folder}/go/bin/go"
 
 

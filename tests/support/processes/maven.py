@@ -13,7 +13,7 @@ from e2e.cluster.cache import locked, mark_used
 
 FRUGAL = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xmx512m")
 """Options of a JVM that starts fast and takes little CPU time from other tests."""
-JDK = "default-jdk-headless"
+JDK = "openjdk-25-jdk-headless"
 _BUILD_S = 600
 
 

@@ -68,9 +68,7 @@ def test_a_refusal_names_the_mistake(mistake):
 
 def test_a_refusal_passes_on_the_complaint_of_the_encoder_and_the_place_of_the_parser():
     assert "serialize int" in refusal('{"count": 18446744073709551616}')
-    # From Python 3.13 on, the parser points at the comma, and not at the bracket behind it.
-    place = r"\b2\D+13\b" if sys.version_info >= (3, 13) else r"\b3\D+1\b"
-    assert re.search(place, refusal('{\n  "count": 1,\n}'))
+    assert re.search(r"\b2\D+13\b", refusal('{\n  "count": 1,\n}'))
 
 
 class Sample(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Annotations that Python computes on first use from 3.14 on."""
+"""Annotations that Python computes on first use."""
 
 import decimal
 

@@ -201,10 +201,9 @@ def test_a_gateway_takes_a_part_of_a_snapshot_only_if_its_version_is_accepted(tm
     restart(tmp_path, old, new, accept_code=raised.value.problem.facts["code"])
 
 
+@pytest.mark.parametrize("unknown", ["Missing", "'Missing'"])
 @pytest.mark.parametrize("prefix", ["", "from __future__ import annotations\n"])
-def test_annotations_are_found_however_python_keeps_them(monkeypatch, prefix):
-    # From Python 3.14 on, an annotation needs no quotes for a name that only type checkers know.
-    unknown = "Missing" if prefix or sys.version_info >= (3, 14) else "'Missing'"
+def test_annotations_are_found_however_python_keeps_them(monkeypatch, prefix, unknown):
     monkeypatch.setitem(sys.modules, "doors", module := types.ModuleType("doors"))
     source = f"class Door(Gateway):\n    other: {unknown}\n    x: State[list[int]]\n"
     source += f"class Wrong(Gateway):\n    x: State[{unknown}]\n"

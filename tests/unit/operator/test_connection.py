@@ -1,6 +1,6 @@
-"""Both clients of the API server accept a CA that kubectl accepts, also with the strict defaults of Python 3.13.
+"""Both clients of the API server accept a CA that kubectl accepts, also with the strict defaults of Python.
 
-Input: a real TLS server whose CA has no key usage. An older Python gets the defaults of 3.13 for the test.
+Input: a real TLS server whose CA has no key usage.
 """
 
 import asyncio
@@ -38,14 +38,6 @@ def test_a_ca_without_a_key_usage_is_accepted(tmp_path, monkeypatch):
     names = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
     secret = key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     own.write_bytes(certificate("api", key, signer, names) + secret)
-    usual = ssl.create_default_context
-
-    def strict(*words, **options):
-        context = usual(*words, **options)
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        return context
-
-    monkeypatch.setattr(ssl, "create_default_context", strict)
     monkeypatch.setattr(Configuration, "_default", None)
     monkeypatch.setattr("kubernetes.aio.config.kube_config.KUBE_CONFIG_DEFAULT_LOCATION", str(config))
     monkeypatch.setenv("KUBECONFIG", str(config))

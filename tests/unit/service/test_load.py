@@ -88,7 +88,6 @@ def test_source_in_another_encoding_says_so(here: Path) -> None:
 def test_commands_take_files(here: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["lint", "./named_accounts.py:Accounts"]) == ExitCode.OK
     expect(capsys.readouterr().out)
-    # Older Pythons accept comments in any encoding, and newer ones refuse the import.
     (here / "named_comment.py").write_text(f"{SOURCE}\n# Zürich\n", encoding="cp1252")
     importlib.invalidate_caches()
     assert run(["lint", "named_comment:Accounts"]) == ExitCode.CONFIGURATION

@@ -1,6 +1,6 @@
 """Tests of paths that raise `OSError` if the answer is unknown, as after a refused permission or an error of the disk.
 
-From Python 3.14 on, `Path.exists` and its relatives return False then, so that data would count as absent.
+`Path.exists` and its relatives return False then, so that data would count as absent.
 """
 
 import errno

@@ -197,10 +197,7 @@ def has_ended(descriptor: int) -> bool:
 
 
 def end_process(code: int) -> NoReturn:
-    """Exit, also while background tasks are running.
-
-    Before Python 3.14, a thread that returns from native code while the interpreter shuts down aborts the process.
-    """
+    """Exit. While background tasks are running, skip the interpreter's cleanup, which their native code may outlive."""
     if any(thread.name.startswith(EXECUTOR_THREAD) for thread in threading.enumerate()):
         logging.shutdown()
         with contextlib.suppress(OSError, ValueError):

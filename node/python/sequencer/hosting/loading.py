@@ -100,8 +100,8 @@ def _module_name(name: str, path: str) -> str:
 def _broken(module_name: str, error: BaseException, path: str) -> ConfigError:
     """Describe the error in a module, and its location in the user's own code if it has passed through that."""
     advice = ""
-    if isinstance(error, SyntaxError | ValueError) and "source code string cannot contain null" in str(error):
-        # The letters of UTF-16 contain zero bytes. Python 3.11.2, as in Debian 12, raises a ValueError for them.
+    if isinstance(error, SyntaxError) and "source code string cannot contain null" in str(error):
+        # The letters of UTF-16 contain zero bytes.
         what, where = error.args[0], "its file or one that it imports; save it as UTF-8"
     elif isinstance(error, SyntaxError):
         what, where = error.msg, f"{error.filename}, line {error.lineno}"

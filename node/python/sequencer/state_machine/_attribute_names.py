@@ -48,7 +48,7 @@ def _stores_of(method: object) -> Iterator[tuple[str, bool]]:
         steps = (it for it in dis.get_instructions(code) if it.opname != "EXTENDED_ARG")
         for before, step in pairwise(steps):
             if step.opname == "STORE_ATTR":
-                # From Python 3.13 on, one instruction may load two variables.
+                # One instruction may load two variables.
                 yield (
                     step.argval,
                     (before.argval[-1] if isinstance(before.argval, tuple) else before.argval) == own,

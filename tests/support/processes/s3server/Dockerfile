@@ -4,7 +4,7 @@
 #
 # `--build-context programs=FOLDER` replaces the stage `programs`; FOLDER must contain the program as `s3`.
 
-ARG GO_IMAGE=docker.io/library/golang:1.25-bookworm
+ARG GO_IMAGE=docker.io/library/golang:1.27-bookworm
 
 FROM ${GO_IMAGE} AS compiled
 COPY . /source

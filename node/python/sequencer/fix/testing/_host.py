@@ -128,7 +128,7 @@ class Host:
     @contextlib.contextmanager
     def _as_running_loop(self) -> Iterator[None]:
         outer = asyncio._get_running_loop()
-        # From Python 3.14 on, a thread has one current task for all of its loops.
+        # A thread has one current task for all of its loops.
         if task := None if outer is None else asyncio.current_task():
             asyncio._leave_task(task.get_loop(), task)
         asyncio._set_running_loop(self.loop.real)
