@@ -165,7 +165,7 @@ def fill(dev: Dev, messages_per_s: float, seconds: float) -> Figures:
     return dev.run("bench", *(text for name, value in options.items() for text in (f"--{name}", str(value))))
 
 
-def start_copy(dev: Dev, s3: S3Server) -> "subprocess.Popen[bytes]":
+def start_copy(dev: Dev, s3: S3Server) -> subprocess.Popen[bytes]:
     """Copy the log of a cluster; `communicate` ends it."""
     command = [
         *CLI,
@@ -181,7 +181,7 @@ def start_copy(dev: Dev, s3: S3Server) -> "subprocess.Popen[bytes]":
         return subprocess.Popen(command, stdin=subprocess.PIPE, stderr=log)
 
 
-def start_replica(dev: Dev, s3: S3Server, number: int) -> "subprocess.Popen[bytes]":
+def start_replica(dev: Dev, s3: S3Server, number: int) -> subprocess.Popen[bytes]:
     """Run a replica of the echo service; `communicate` ends it."""
     command = [*CLI, "service", "sequencer.service.echo:Echo", "--name", "echo", "--dir", str(dev.directory)]
     command += ["--replica", str(number), "--replicas", "2", "--store", s3.url, "--stop-with-stdin"]

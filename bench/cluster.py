@@ -256,7 +256,7 @@ def children(pid: int) -> list[int]:
     """Return the child processes of a process."""
     try:
         text = Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="utf-8")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return []
     return [int(child) for child in text.split()]
 

@@ -397,7 +397,7 @@ async def _stages_us(pair: Pair, trips: list[tuple[float, float]]) -> dict[str, 
     sent_s, arrived_s = zip(*trips, strict=True)
     stages = itertools.pairwise([sent_s, *admitted_s.values(), arrived_s])
     return {
-        name: round(statistics.median(map(operator.sub, ends_s, begins_s)) * 1e6, 1)
+        name: round(statistics.median(map(operator.sub, ends_s, begins_s, strict=False)) * 1e6, 1)
         for name, (begins_s, ends_s) in zip(("to_leader", "services", "to_client"), stages, strict=True)
     }
 

@@ -128,7 +128,7 @@ class Asker:
         while self.answers < self.sent:
             self.turn()
 
-    def ask_while(self, is_going_on: "list[subprocess.Popen[str]]", rate: int, seconds: float) -> float:
+    def ask_while(self, is_going_on: list[subprocess.Popen[str]], rate: int, seconds: float) -> float:
         """Send requests for a time, and until a process has ended; return the longest gap in ms."""
         self.until_answered()
         self.longest_s, self._last_s = 0.0, time.perf_counter()
@@ -142,7 +142,7 @@ class Asker:
         return round(self.longest_s * 1000, 1)
 
 
-def start_replica(dev: Dev, number: int, *options: str) -> "subprocess.Popen[str]":
+def start_replica(dev: Dev, number: int, *options: str) -> subprocess.Popen[str]:
     """Start a replica. It stops when its standard input is closed."""
     command = [*CLI, "service", "bench.large_state:Large", "--dir", str(dev.directory), "--name", NAME]
     command += ["--replica", str(number), "--client-schema", "3001", "--client-schema", "3002"]

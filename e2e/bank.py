@@ -54,7 +54,9 @@ def load_banks(provider: Provider, *versions: int, is_released: bool = False) ->
             for path in (code, *code.rglob("*")):
                 os.utime(path, (0, 0))
             root = released_root() if is_released else None
-            load_variant(provider, "sequencer-node", bank_image(version, is_released=is_released), code, root=root)
+            load_variant(
+                provider, "sequencer-node", bank_image(version, is_released=is_released), code, root=root
+            )
 
 
 def bank_image(version: int, *, is_released: bool = False) -> str:

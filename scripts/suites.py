@@ -135,7 +135,7 @@ class _Job:
                 start_new_session=is_nice,
             )
 
-    def __enter__(self) -> "_Job":
+    def __enter__(self) -> _Job:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -100,9 +100,7 @@ def _deposit(accounts: int, number: int) -> Deposit:
     return Deposit(number * _STRIDE % accounts, 100)
 
 
-def _serve(
-    cluster: LocalCluster, make: Callable[[int], msgspec.Struct], rate: int, pipe: "Connection"
-) -> None:
+def _serve(cluster: LocalCluster, make: Callable[[int], msgspec.Struct], rate: int, pipe: Connection) -> None:
     sender, window = _Sender(cluster), None
     began_s = look_s = time.monotonic()
     pipe.send(None)
@@ -129,7 +127,7 @@ class Client:
         sent: Number of its requests, once it has ended.
     """
 
-    def __init__(self, pipe: "Connection") -> None:
+    def __init__(self, pipe: Connection) -> None:
         self._pipe, self.sent = pipe, 0
 
     def waits(self, first_s: float, last_s: float) -> Waits:

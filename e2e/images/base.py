@@ -97,7 +97,7 @@ def bootstrap(root: Path, suite: str, mirror: str, packages: str) -> None:
 
 def _copy_python(root: Path) -> None:
     """Make the Python of this process the `python3` of a system, without the packages that are installed in it."""
-    if PYTHON == Path("/usr"):
+    if Path("/usr") == PYTHON:
         return
     # A build of Python finds its libraries, certificates and time zones by absolute paths, so it keeps its place.
     target = root / PYTHON.relative_to("/")

@@ -77,7 +77,19 @@ def collect(package: str, folder: Path, variables: Mapping[str, str]) -> None:
 
 def download(requirements: Path, folder: Path) -> None:
     """Add the wheels of a requirements file and the wheel of pip to a folder, for the base image of this host."""
-    pip = ["uv", "tool", "run", "--quiet", "--python", sys.executable, "--from", PIP, "pip", "download", "--quiet"]
+    pip = [
+        "uv",
+        "tool",
+        "run",
+        "--quiet",
+        "--python",
+        sys.executable,
+        "--from",
+        PIP,
+        "pip",
+        "download",
+        "--quiet",
+    ]
     into = ["--dest", str(folder), "--only-binary=:all:"]
     _run([*pip, *into, "--require-hashes", "--requirement", str(requirements)])
     _run([*pip, *into, "--no-deps", PIP])

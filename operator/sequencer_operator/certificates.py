@@ -102,7 +102,7 @@ def _why_malformed(pair: KeyPair, name: str) -> str:
         return "tls.crt and ca.crt must contain certificates as PEM"
     try:
         key = serialization.load_pem_private_key(pair.key.encode(), None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return "tls.key must contain an unencrypted key as PEM"
     extensions = [one.value for one in chain[0].extensions]
     names = [
@@ -138,7 +138,7 @@ def _is_supported(key: object) -> bool:
 def _is_issued_by(one: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         one.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 

@@ -59,6 +59,6 @@ def _context(pair: KeyPair) -> ssl.SSLContext | None:
         try:
             context.load_verify_locations(cadata=pair.trusted)
             context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
-        except (ssl.SSLError, ValueError, TypeError):
+        except ssl.SSLError, ValueError, TypeError:
             return None
     return context

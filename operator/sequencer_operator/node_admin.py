@@ -10,7 +10,7 @@ import json
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 import aiohttp
 
@@ -32,8 +32,6 @@ from sequencer_operator.plan.secondary_facts import MemberReport, ProgramReport
 from sequencer_operator.plan.wordings import without_values
 
 logger = logging.getLogger(__name__)
-K = TypeVar("K")
-T = TypeVar("T")
 
 ASK_S_MAX = 2.0
 ORDER_S_MAX = 12.0
@@ -78,7 +76,7 @@ class NodeAdmin:
         self._session = session
         self._ways = ways
 
-    def to(self, channel: Channel, identity: str) -> "NodeAdmin":
+    def to(self, channel: Channel, identity: str) -> NodeAdmin:
         """Return a client for the pods of one identity."""
         return NodeAdmin(self._session, channel.ways_to(identity))
 
@@ -336,7 +334,7 @@ def _load(text: str) -> JsonObject:
     return found
 
 
-def _converted(pages: dict[K, JsonObject | None], convert: Callable[[JsonObject], T]) -> dict[K, T]:
+def _converted[K, T](pages: dict[K, JsonObject | None], convert: Callable[[JsonObject], T]) -> dict[K, T]:
     found = {}
     for key, page in pages.items():
         try:

@@ -139,7 +139,7 @@ def _signature(one: Definition) -> Iterator[str]:
         yield from (
             f"@{text}" for text in map(ast.unparse, node.decorator_list) if text.startswith("dataclass")
         )
-        yield f"class {node.name}" + (f"({', '.join(settings)})" if settings else "")
+        yield f"class {node.name}{_type_parameters(node)}" + (f"({', '.join(settings)})" if settings else "")
         fields = [
             inner for inner in public_members(one) if isinstance(inner.node, ast.Assign | ast.AnnAssign)
         ]
@@ -155,7 +155,7 @@ def _signature(one: Definition) -> Iterator[str]:
         # Commas inside of brackets belong to a type or a default.
         listed = re.split(r", (?=\*|/|\w+: )", ast.unparse(arguments))
         listed = [re.sub(r"^(\w+: [^=]*)=", r"\1 = ", text) for text in listed]
-        start = f"{'async ' * isinstance(node, ast.AsyncFunctionDef)}def {node.name}("
+        start = f"{'async ' * isinstance(node, ast.AsyncFunctionDef)}def {node.name}{_type_parameters(node)}("
         end = ")" if node.returns is None or node.name == "__init__" else f") -> {_type(node.returns)}"
         line = start + ", ".join(listed) + end
         yield from [line] if len(line) <= _WIDTH else [start, *(f"    {text}," for text in listed), end]
@@ -165,6 +165,10 @@ def _signature(one: Definition) -> Iterator[str]:
         )
     else:
         yield ast.unparse(node)
+
+
+def _type_parameters(node: ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) -> str:
+    return f"[{', '.join(map(ast.unparse, node.type_params))}]" if node.type_params else ""
 
 
 def _type(annotation: ast.expr) -> str:

@@ -24,7 +24,11 @@ def definitions(body: list[ast.stmt], module: str) -> Iterator[Definition]:
         match node:
             case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef():
                 yield Definition(node.name, node, ast.get_docstring(node) or "", module)
-            case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
+            case (
+                ast.Assign(targets=[ast.Name(id=name)])
+                | ast.AnnAssign(target=ast.Name(id=name))
+                | ast.TypeAlias(name=ast.Name(id=name))
+            ):
                 value = after.value if isinstance(after, ast.Expr) else None
                 text = value.value if isinstance(value, ast.Constant) else ""
                 text = inspect.cleandoc(text) if isinstance(text, str) else ""

@@ -225,9 +225,9 @@ def test_each_message_is_handled_by_the_version_that_answers_it(
     whole.apply_frames(log.data, 0)
     kernel, first, frames = make(own), 0, log.frames()
     while first < len(frames):
-        last = min(len(frames), first + data.draw(st.integers(1, 8), "frames in a batch"))
+        last = min(len(frames), first + data.draw(st.integers(1, 8), label="frames in a batch"))
         at, end = frames[first].at, frames[last - 1].end
-        if data.draw(st.booleans(), "as frames"):
+        if data.draw(st.booleans(), label="as frames"):
             kernel.apply_frames(log.data[at:end], at)
         else:
             inputs, times = decode_inputs(
@@ -239,7 +239,7 @@ def test_each_message_is_handled_by_the_version_that_answers_it(
                 service=SERVICE,
             )
             kernel.apply(inputs, Position(end), times)
-        if data.draw(st.booleans(), "restored"):
+        if data.draw(st.booleans(), label="restored"):
             kernel = make(own, kernel.snapshot())
         first = last
     assert kernel.measure() == whole.measure()

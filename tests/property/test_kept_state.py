@@ -206,7 +206,7 @@ def holder_of(annotation: object) -> type[StateMachine]:
 def test_state_comes_back_as_it_was(declared: Declared, data: st.DataObject) -> None:
     annotation, values = declared
     holder = holder_of(annotation)
-    held = data.draw(values, "held")
+    held = data.draw(values, label="held")
     machines = RunningMachines([holder], 1)
     machines.machine(holder).held = held  # type: ignore[attr-defined]  # it is declared by hand
     kept = machines.keep()

@@ -160,10 +160,10 @@ def test_both_kernels_say_the_same(
     def catch_up() -> None:
         nonlocal applied
         while applied < len(log.frames):
-            last = min(len(log.frames), applied + data.draw(st.integers(1, 8), "frames in a batch"))
+            last = min(len(log.frames), applied + data.draw(st.integers(1, 8), label="frames in a batch"))
             both.apply(b"".join(log.frames[applied:last]))
             applied = last
-            if data.draw(st.integers(0, 3), "restored") == 0 and both.python.divergence is None:
+            if data.draw(st.integers(0, 3), label="restored") == 0 and both.python.divergence is None:
                 both.restore()
 
     for what, number, later_ns in steps:
@@ -194,7 +194,7 @@ def test_both_kernels_say_the_same(
                 log.about(FrameKind.DIVERGENCE_REPORT, body, epoch=max(1, epoch - number % 2))
             case "admit" | "wrong":
                 catch_up()
-                if data.draw(st.booleans(), "sent again"):
+                if data.draw(st.booleans(), label="sent again"):
                     both.rewind(number)
                 batch = both.outputs(number * 20)
                 if batch is not None:

@@ -184,7 +184,7 @@ def test_it_does_what_the_twin_does(steps: list[Step], version: int, data: st.Da
     kernel = make(version, log)
     first, stopped_again = 0, None
     while first < len(log):
-        last = min(len(log), first + data.draw(st.integers(1, 8), "frames in a batch"))
+        last = min(len(log), first + data.draw(st.integers(1, 8), label="frames in a batch"))
         part = log[first:last]
         kept = [to_input(entry) for entry in part if entry.kind != twin.TICK]
         try:
@@ -192,7 +192,7 @@ def test_it_does_what_the_twin_does(steps: list[Step], version: int, data: st.Da
         except StoppedError as error:
             stopped_again = error.position
             break
-        if data.draw(st.booleans(), "restored"):
+        if data.draw(st.booleans(), label="restored"):
             kernel = Kernel.restore(
                 kernel.snapshot(),
                 [Adder],
@@ -269,7 +269,7 @@ def test_every_output_of_its_version_is_sent_once_whatever_is_lost_on_the_way(
             continue
         while is_open(kernel, epoch.number) and (inputs := admit(kernel, at, 200)):
             # The simplest draw loses nothing. Otherwise, Hypothesis would repeat this loop until its buffer is full.
-            taken = inputs[: len(inputs) - data.draw(st.integers(0, len(inputs)), "lost")]
+            taken = inputs[: len(inputs) - data.draw(st.integers(0, len(inputs)), label="lost")]
             for item in taken:
                 seen.setdefault(item[5], []).append(item[6])
             at += 56 * len(taken)

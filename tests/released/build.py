@@ -21,7 +21,7 @@ COMMIT: Final = "437373f2c25c1f2db0f7327f799431d724dc6f86"
 
 _PYTHONS: Final = ("/usr/bin/python3", "python3.13", "python3.12", "python3.11")
 _TAGS: Final = ("cpython-311", "cpython-312", "cpython-313")
-"""The Pythons on which that release works. The distribution's comes first, since the images of the tests have it too."""
+"""The Pythons on which that release works. The distribution's comes first, since the test images have it too."""
 _UV = REPOSITORY / ".cache/uv-bootstrap/bin/uv"
 _CHEAP: Final = {
     # The tests put little load on this build. Assertions stay as in a release; a debug build would add more.
@@ -73,7 +73,9 @@ def _old_python() -> tuple[str, str]:
         ask = [python, "-c", "import sys; print(sys.implementation.cache_tag)"]
         if (tag := subprocess.run(ask, capture_output=True, text=True, check=False).stdout.strip()) in _TAGS:
             return python, tag
-    raise BuildError(f"Release {LATEST} needs Python 3.11, 3.12 or 3.13, and this host has none. Install one.")
+    raise BuildError(
+        f"Release {LATEST} needs Python 3.11, 3.12 or 3.13, and this host has none. Install one."
+    )
 
 
 def _make(folder: Path, python: str) -> None:

@@ -37,7 +37,9 @@ def method_hints(method: Callable[..., object]) -> dict[str, Any]:
         # A name was found in the finished class, so look it up outside.
         texts = get_annotations(method, format=Format.STRING)
         plain = inspect.unwrap(method)
-        cells = zip(plain.__annotate__.__code__.co_freevars, plain.__annotate__.__closure__ or (), strict=True)
+        cells = zip(
+            plain.__annotate__.__code__.co_freevars, plain.__annotate__.__closure__ or (), strict=True
+        )
         enclosing = {name: cell.cell_contents for name, cell in cells}
         return typing.get_type_hints(SimpleNamespace(__annotations__=texts), plain.__globals__, enclosing)
     return typing.get_type_hints(method)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from datetime import date, datetime, time
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -26,7 +26,7 @@ _LOG = logging.getLogger(__name__)
 _T = TypeVar("_T")
 _TOO_DEEP = f"it is nested more than {TOML_LEVELS_MAX} levels deep"
 
-Source: TypeAlias = Path | str | Mapping[str, Any]
+type Source = Path | str | Mapping[str, Any]
 """A TOML file, a JSON object as text, or a table."""
 
 

@@ -11,13 +11,12 @@ import re
 from collections.abc import Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from decimal import Decimal, localcontext
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
 from sequencer._native import DECIMAL_DIGITS_MAX, DECIMAL_PRECISION, set_exact
 
-T = TypeVar("T")
 AMOUNT_PLACES_MAX: Final = 18
 """Decimal places in a client's message: those of common tokens, and of the columns of an export."""
 AMOUNT_WHOLE_DIGITS_MAX: Final = 15
@@ -86,7 +85,7 @@ def describe_unfit_payload(message: msgspec.Struct, payload: bytes) -> str:
     return describe_unfit_amount(message) if _ODD_NUMBER.search(payload) else ""
 
 
-def find_values(kind: type[T], value: object, where: str) -> Iterator[tuple[str, T]]:
+def find_values[T](kind: type[T], value: object, where: str) -> Iterator[tuple[str, T]]:
     """Yield the values of a type at any depth of a message or a row, each with its path."""
     waiting = [(where, value)]
     while waiting:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, Literal, Self, TypeAlias, TypedDict, final, type_check_only
+from typing import Any, Final, Literal, Self, TypedDict, final, type_check_only
 
 import msgspec
 from typing_extensions import disjoint_base
@@ -197,7 +197,7 @@ def survey_frames(frames: bytes) -> tuple[int, int]:
         CorruptionError: A frame has an invalid length.
     """
 
-_Input: TypeAlias = tuple[int, int, int, int, int, int, int, int, int, int, bytes]
+type _Input = tuple[int, int, int, int, int, int, int, int, int, int, bytes]
 
 def decode_inputs(
     frames: bytes,
@@ -234,8 +234,8 @@ def decode_inputs(
 
 # fix.rs
 
-_Clocks: TypeAlias = tuple[int, int]
-_FixEvent: TypeAlias = (
+type _Clocks = tuple[int, int]
+type _FixEvent = (
     tuple[Literal["message"], int, bytes, Any]
     | tuple[
         Literal["step"],
@@ -467,9 +467,9 @@ def successor_number(replica: int) -> int:
 
 # kernel.rs
 
-_Progress: TypeAlias = tuple[int, int, int, int]
-_Difference: TypeAlias = tuple[int, int, int, int, int, int, int]
-_Stop: TypeAlias = tuple[int, int, int, bool, str, object]
+type _Progress = tuple[int, int, int, int]
+type _Difference = tuple[int, int, int, int, int, int, int]
+type _Stop = tuple[int, int, int, bool, str, object]
 
 @final
 class ServiceClock:
@@ -863,20 +863,20 @@ class SteppedNode:
 
 # client.rs
 
-_Payload: TypeAlias = bytes | bytearray | memoryview
-_Purpose: TypeAlias = Literal["leader", "reader"]
+type _Payload = bytes | bytearray | memoryview
+type _Purpose = Literal["leader", "reader"]
 # Kind, sentence, whether the same request may succeed later, details as JSON.
-_Why: TypeAlias = tuple[str, str, bool, bytes]
+type _Why = tuple[str, str, bool, bytes]
 # Events that `poll` returns. The documentation of the Rust enum `Event` says when each occurs. Numbers of messages are
 # those that `publish` returned.
 # service (in a chain with the other ones), schema id and version of the message, whether it is a query, whether it
 # takes early answers, their schemas
-_Route: TypeAlias = tuple[int | tuple[int, Sequence[int]], int, int, bool, bool, Sequence[int]]
+type _Route = tuple[int | tuple[int, Sequence[int]], int, int, bool, bool, Sequence[int]]
 # number and position of the message, schema id, schema version, payload, whether it ends the call, service, cause
-_CallAnswer: TypeAlias = tuple[int, Position, int, int, bytes, bool, int, Position]
+type _CallAnswer = tuple[int, Position, int, int, bytes, bool, int, Position]
 # position, service, schema id and cause of an output
-_Link: TypeAlias = tuple[Position, int, int, Position]
-_Event: TypeAlias = (
+type _Link = tuple[Position, int, int, Position]
+type _Event = (
     # purpose, node, address
     tuple[Literal["connected"], _Purpose, NodeId, str]
     # purpose, address, kind of the reason, sentence
@@ -1525,7 +1525,7 @@ def run_load(
 
 # echo.rs
 
-_NativeFacts: TypeAlias = tuple[str, int | None, int, bool, int, int, int]
+type _NativeFacts = tuple[str, int | None, int, bool, int, int, int]
 
 @final
 class NativeEcho:
@@ -1587,7 +1587,7 @@ class NativeEcho:
 
 # hashing.rs
 
-_Plan: TypeAlias = tuple[str, Sequence[type], bool, Sequence[_Plan], Sequence[str]]
+type _Plan = tuple[str, Sequence[type], bool, Sequence[_Plan], Sequence[str]]
 
 @final
 class TypeWalk:

@@ -75,7 +75,7 @@ class Step(msgspec.Struct, frozen=True):
         is_sweep = self.command == "bench" and "--sweep" in self.arguments
         return self.command in {*LOCAL, "profile save"} or is_sweep or self.program != "sequencer"
 
-    def render(self, spell: "Spelling | None" = None) -> str:
+    def render(self, spell: Spelling | None = None) -> str:
         """Return the step as a sentence; by default for the shell."""
         if not self.command:
             return self.purpose
@@ -176,7 +176,7 @@ class Problem(msgspec.Struct, frozen=True):
         """Return the text, followed by the steps."""
         return f"{self.text} {self.advice(spell)}".rstrip()
 
-    def within(self, before: str, behind: str = "") -> "Problem":
+    def within(self, before: str, behind: str = "") -> Problem:
         """Return the problem with more text in front, and with more sentences as its last step."""
         return replace(
             self, text=before + self.text, steps=(*self.steps, Step(behind)) if behind else self.steps
@@ -209,8 +209,8 @@ def problem_of(error: BaseException) -> Problem:
     while cause is not None and not hasattr(cause, _CARRIED):
         cause = cause.__cause__
     if cause is not None:
-        problem: Problem
-        problem, rendered = getattr(cause, _CARRIED)
+        carried: tuple[Problem, str] = getattr(cause, _CARRIED)
+        problem, rendered = carried
         before, quoted, behind = f"{message} ".partition(f"{rendered} ")
         if quoted:
             return problem.within(before, behind.removesuffix(" "))

@@ -170,10 +170,7 @@ class Project:
         return named(self.services, name, "service")
 
 
-_E = TypeVar("_E", bound=Entry)
-
-
-def named(entries: Collection[_E], name: str, kind: str) -> _E:
+def named[E: Entry](entries: Collection[E], name: str, kind: str) -> E:
     """Return the entry with a name, or raise a `ConfigError` that lists the others."""
     known = {one.name: one for one in entries}
     if name not in known:

@@ -105,7 +105,7 @@ def is_counting(counters: Counters) -> bool:
         return True
     try:
         os.kill(counters.pid, 0)
-    except (ProcessLookupError, OverflowError):
+    except ProcessLookupError, OverflowError:
         return False
     except PermissionError:
         pass

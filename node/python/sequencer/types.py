@@ -3,11 +3,9 @@
 import zlib
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Generic, NewType, TypeVar
+from typing import NewType
 
 from sequencer._wordings import Wording
-
-T = TypeVar("T")
 
 Position = NewType("Position", int)
 """Byte offset in the log, 0 to 2**64 - 1; every frame starts at a multiple of 8."""
@@ -69,7 +67,7 @@ class FrameKind(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class QueryAnswer(Generic[T]):
+class QueryAnswer[T]:
     """Answer of a service to a query outside of the log, with the position of the state it describes."""
 
     value: T

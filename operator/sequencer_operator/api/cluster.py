@@ -241,7 +241,7 @@ class Backup(Model):
     image, and compares all outputs and states. Condition `BackupVerified` of the service has the result."""
 
     @property
-    def of_services(self) -> "Backup":
+    def of_services(self) -> Backup:
         """The same with the credentials that the pods of services get."""
         return self.model_copy(
             update={"credentials_secret": self.replica_credentials_secret or self.credentials_secret}

@@ -3,7 +3,7 @@
 import string
 from decimal import Decimal
 from enum import StrEnum
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 from pydantic.alias_generators import to_camel
@@ -14,7 +14,7 @@ QUANTITY = r"^[0-9]+(\.[0-9]+)?(m|k|M|G|T|Ki|Mi|Gi|Ti)?$"
 """Kubernetes quantities without exponents."""
 
 INT_OR_STRING = "x-kubernetes-int-or-string"
-Quantity: TypeAlias = Annotated[
+Quantity = Annotated[
     str,
     Field(pattern=QUANTITY, max_length=20, json_schema_extra={INT_OR_STRING: True}),
     BeforeValidator(lambda found: str(found) if isinstance(found, int) else found),

@@ -1,12 +1,12 @@
 """Fields of a `SequencerCluster` for programs outside Kubernetes; see docs/guides/kubernetes-programs.md."""
 
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from pydantic import ConfigDict, Field
 
 from sequencer_operator.api.common import Model, rule, rules
 
-SourceRanges: TypeAlias = Annotated[
+SourceRanges = Annotated[
     list[Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+/[0-9]{1,3}$", max_length=50)]], Field(max_length=64)
 ]
 

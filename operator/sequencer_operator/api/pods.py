@@ -1,6 +1,6 @@
 """Settings of pods: their identity and metadata, and the Secrets and ConfigMaps that they read."""
 
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Final, Literal
 
 from pydantic import BeforeValidator, ConfigDict, Field
 
@@ -11,7 +11,7 @@ IMAGE_USER: Final = "10001"
 AUTO_USER: Final = "Auto"
 
 OBJECT_NAME: Final = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"
-ObjectName: TypeAlias = Annotated[str, Field(pattern=OBJECT_NAME, max_length=253)]
+ObjectName = Annotated[str, Field(pattern=OBJECT_NAME, max_length=253)]
 _VARIABLE: Final = r"^[A-Za-z_][A-Za-z0-9_]*$"
 _LABEL_VALUE: Final = r"^([A-Za-z0-9]([-._A-Za-z0-9]*[A-Za-z0-9])?)?$"
 

@@ -268,5 +268,5 @@ def _refusal(what: str, status: int, text: bytes) -> KubeError:
         why, reason = str(found["message"]), str(found.get("reason") or "")
         causes = (found.get("details") or {}).get("causes") or []
         return kind(what, status, why, reason=reason, causes=tuple(str(one.get("reason")) for one in causes))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return kind(what, status, text[:200].decode(errors="replace"))

@@ -173,7 +173,7 @@ def taken_ports(
             members = json.loads(record["data"]["members.json"])
             for member in members + json.loads(record["data"].get(LEARNERS_KEY, "[]")):
                 taken.setdefault(member["kubeNode"], set()).update(member["ports"])
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             continue  # The loop of that cluster reports the damaged record.
     known = {but, *((one["metadata"]["namespace"], one["metadata"]["name"]) for one in records)}
     for found in clusters:

@@ -117,7 +117,7 @@ class Identity:
     """`StorageType` of the members; None in records of release 0.4.0."""
     restore: RestoreState | None = None
     """None also for clusters that an operator before release 0.3.0 has restored."""
-    ancestor: "Identity | None" = None
+    ancestor: Identity | None = None
     """Cluster of the same name that this one is restored from, until a member of this one has data."""
 
     @property
@@ -385,7 +385,7 @@ class ClusterFacts:
         """What advised commands must select."""
         return Place(self.owner.name, self.owner.namespace)
 
-    def with_learners(self) -> "ClusterFacts":
+    def with_learners(self) -> ClusterFacts:
         """Return the facts with the learners among the members. Never count a majority in the result."""
         own = self.learners
         return replace(

@@ -134,7 +134,7 @@ def read_permissions(rules: str) -> dict[str, JsonObject]:
     """Return the identities in `access.toml`; none if it is damaged."""
     try:
         return dict(tomllib.loads(rules).get("identities", {}))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return {}
 
 

@@ -3,7 +3,6 @@
 import itertools
 import json
 import re
-import sys
 from decimal import Decimal
 from typing import Annotated, Literal
 

@@ -70,7 +70,7 @@ def test_a_ca_without_a_key_usage_is_accepted(tmp_path, monkeypatch):
                 ) as found:
                     assert found.status == 200
                 with pytest.raises(aiohttp.ClientConnectorCertificateError):
-                    await session.get(server, ssl=strict(cafile=ca))
+                    await session.get(server, ssl=ssl.create_default_context(cafile=ca))
         finally:
             await runner.cleanup()
 

@@ -57,9 +57,10 @@ def test_unusual_values_come_back_in_their_places(seed):
 
 def test_usual_values_need_no_call_of_a_python_function():
     kernel, rows = book(10_000)
-    profile = cProfile.Profile(builtins=False)
+    profile = cProfile.Profile()
     profile.runcall(reloaded, kernel)
-    assert max(one[1] for one in pstats.Stats(profile).stats.values()) < len(rows) / 4
+    calls = [one[1] for (file, *_), one in pstats.Stats(profile).stats.items() if file != "~"]
+    assert max(calls) < len(rows) / 4
 
 
 def test_bytes_that_a_digest_covers_stay():

@@ -94,7 +94,7 @@ impl<'a> FilteredRequest<'a> {
     /// Returns the filter.
     pub fn filter(&self) -> Filter {
         match self.session {
-            0 => Filter::Schemas(self.schemas.chunks_exact(2).map(|id| u16_at(id, 0)).collect()),
+            0 => Filter::Schemas(self.schemas.as_chunks::<2>().0.iter().map(|id| u16_at(id, 0)).collect()),
             session if self.is_early => Filter::SessionEarly(session),
             session => Filter::Session(session),
         }

@@ -353,7 +353,7 @@ impl<'a> Positions<'a> {
 
     /// Returns an iterator over the positions.
     pub fn iter(&self) -> impl Iterator<Item = Position> + use<'a> {
-        self.0.chunks_exact(8).map(|bytes| Position(u64_at(bytes, 0)))
+        self.0.as_chunks::<8>().0.iter().map(|bytes| Position(u64_at(bytes, 0)))
     }
 
     /// Returns the encoded positions.

@@ -93,7 +93,8 @@ fn heads<'a>(
 ) -> PyResult<Vec<Head<'a>>> {
     let mut found = Vec::with_capacity(inputs.len());
     let word = |bytes: &[u8]| bytes.try_into().map(u64::from_le_bytes).unwrap_or_default();
-    let mut times = times.chunks_exact(16).map(|time| (word(&time[..8]), word(&time[8..]))).peekable();
+    let mut times =
+        times.as_chunks::<16>().0.iter().map(|time| (word(&time[..8]), word(&time[8..]))).peekable();
     let mut between = |found: &mut Vec<Head<'a>>, until: u64| {
         while let Some((at, time_ns)) = times.next_if(|(at, _)| *at <= until) {
             if at < until {

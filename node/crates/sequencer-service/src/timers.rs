@@ -105,7 +105,6 @@ impl Timers {
     }
 
     /// Returns the pending timers, by due time and number.
-    #[must_use]
     pub fn all(&self) -> impl ExactSizeIterator<Item = &Timer> {
         self.by_due.values()
     }

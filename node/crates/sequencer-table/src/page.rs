@@ -105,7 +105,8 @@ impl Page {
     pub(crate) fn prefetch(&self) -> &Self {
         let ends =
             self.ends.iter().step_by(16).fold(0, |sum, end| sum ^ end) ^ self.ends.last().unwrap_or(&0);
-        let bytes = self.bytes.chunks_exact(64).take(PAGE_BYTES / 64).fold(0, |sum, line| sum ^ line[0]);
+        let bytes =
+            self.bytes.as_chunks::<64>().0.iter().take(PAGE_BYTES / 64).fold(0, |sum, line| sum ^ line[0]);
         std::hint::black_box((ends, bytes));
         self
     }

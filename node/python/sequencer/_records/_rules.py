@@ -17,7 +17,7 @@ class Rules(IntEnum):
     """Decimals are exact, an atomic service refuses a message that fails, and a violated invariant halts it."""
 
     @classmethod
-    def read(cls, number: int) -> "Rules":
+    def read(cls, number: int) -> Rules:
         """Decode a number. Each release reads one that it does not know as 0."""
         return cls(number) if number <= cls.EXACT else cls.LENIENT
 

@@ -37,7 +37,7 @@ class ServiceStart(NamedTuple):
     rules: Rules = Rules.LENIENT
 
     @classmethod
-    def of(cls, body: bytes, *, sequence: int, cause: int, schema_version: int) -> "ServiceStart | None":
+    def of(cls, body: bytes, *, sequence: int, cause: int, schema_version: int) -> ServiceStart | None:
         """Decode a registration; None if the service begins at that frame, or has begun before."""
         fields = decode_body(FrameKind.SERVICE_REGISTRATION, body) if cause else None
         if fields is None:

@@ -11,7 +11,7 @@ A field `request` is the position of the `switch` or `export_wanted` record that
 import struct
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -290,7 +290,7 @@ class ViolationAccepted(Struct, frozen=True, kw_only=True):
     report: int
 
 
-Record: TypeAlias = (
+type Record = (
     SwitchRecord
     | ExportWanted
     | ExportPart

@@ -13,12 +13,9 @@ from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 from os import pread  # The guard against nondeterminism replaces the attributes of `os` and `time`.
 from time import sleep
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from sequencer._system._platform import proc_path
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SLICE_BYTES: Final = 1 << 20
 _PAUSE_S_MIN: Final = 0.0002
@@ -53,7 +50,7 @@ class _Pace:
 _PACE: Final[ContextVar[_Pace | None]] = ContextVar("pace", default=None)
 
 
-def in_background(task: Callable[P, T], is_so: bool = True) -> Callable[P, T]:
+def in_background[**P, T](task: Callable[P, T], is_so: bool = True) -> Callable[P, T]:
     """Return a task for an executor, in which `give_way` pauses; the task itself unless `is_so`."""
 
     def run(*arguments: P.args, **named: P.kwargs) -> T:

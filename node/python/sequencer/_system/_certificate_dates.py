@@ -52,7 +52,7 @@ def read_validities(chain: bytes, authorities: bytes) -> tuple[Validity, ...]:
     try:
         own, *between = map(_parse, _PEM.findall(chain))
         trusted = list(map(_parse, _PEM.findall(authorities)))
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return ()
     issuers = [one for one in trusted if one.subject == [own, *between][-1].issuer]
     needed = [*between, *sorted(issuers, key=lambda one: one.end)[-1:]]

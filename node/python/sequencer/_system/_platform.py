@@ -101,7 +101,7 @@ def process_start_s(pid: int) -> float | None:
         try:
             fields, boot_s = _process_fields(pid), int(read_proc("stat").partition(b"\nbtime ")[2].split()[0])
             return math.inf if fields[0] in b"ZX" else boot_s + int(fields[19]) / os.sysconf("SC_CLK_TCK")
-        except (OSError, IndexError, ValueError):
+        except OSError, IndexError, ValueError:
             return None
     import psutil
 

@@ -14,9 +14,8 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from types import FrameType, TracebackType
-from typing import ClassVar, Final, NoReturn, Self, TypeVar
+from typing import ClassVar, Final, NoReturn, Self
 
-T = TypeVar("T")
 EXECUTOR_THREAD: Final = "executor of "
 """Start of the names of the threads that run background tasks, such as uploads, mostly in native code."""
 _STDIN_EVERY_S: Final = 0.01
@@ -79,7 +78,7 @@ class Stopping:
         with_stdin: Whether the end of standard input is a request, too.
     """
 
-    entered: ClassVar["Stopping | None"] = None
+    entered: ClassVar[Stopping | None] = None
 
     def __init__(self, signals: Sequence[signal.Signals], *, with_stdin: bool) -> None:
         self._signals = tuple(signals)
@@ -121,7 +120,7 @@ class Stopping:
         self._before = []
 
 
-def interruptibly(work: Callable[[], T]) -> T:
+def interruptibly[T](work: Callable[[], T]) -> T:
     """Return the result of work that may block for long, such as a download, unless the process is asked to stop.
 
     Native code that waits for a store lets no signal handler run. So inside `Stopping`, another thread does the work.

@@ -154,7 +154,7 @@ class Admin:
         leader, endpoint = self._nodes.leader(LEADER_WAIT_S)
         return read_health_at(self, leader, endpoint.url)
 
-    def service(self, service: str | int, *, service_id: int | None = None) -> "Service":
+    def service(self, service: str | int, *, service_id: int | None = None) -> Service:
         """Return an object that administers one service.
 
         Args:
@@ -198,14 +198,14 @@ class Admin:
             )
 
     @property
-    def backup(self) -> "BackupAdmin":
+    def backup(self) -> BackupAdmin:
         """An object that administers the cluster's backup."""
         from sequencer.admin._backup import BackupAdmin
 
         return BackupAdmin(self)
 
     @property
-    def schemas(self) -> "SchemaAdmin":
+    def schemas(self) -> SchemaAdmin:
         """An object that reads the catalogue of messages, and frees schemas."""
         from sequencer.admin._schemas import SchemaAdmin
 
@@ -417,7 +417,7 @@ class Admin:
     # Parts for further operations
 
     @property
-    def log(self) -> "LogAccess":
+    def log(self) -> LogAccess:
         """Access to the log with the role `operator`, for changes that no other method makes."""
         from sequencer.admin._log import LogAccess
 

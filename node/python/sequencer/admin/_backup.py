@@ -34,10 +34,10 @@ class Activation:
 class BackupAdmin:
     """The backup of one cluster: `Admin.backup`. Its stores are those of the connection."""
 
-    def __init__(self, admin: "Admin") -> None:
+    def __init__(self, admin: Admin) -> None:
         self._admin = admin
 
-    def stores(self) -> "BackupStores":
+    def stores(self) -> BackupStores:
         """Return the stores, for their status and to list, verify, fetch or delete what they have.
 
         Raises:
@@ -131,7 +131,7 @@ class BackupAdmin:
             log.send(FrameKind.CLUSTER_VERSION, fence_report(facts, stores, connection.cluster, skipped))
         return Activation(frame=log.send(FrameKind.RETENTION, gateways_on))
 
-    def _facts(self) -> "FenceFacts | None":
+    def _facts(self) -> FenceFacts | None:
         """Return what the leader says about the fence; None for a leader of release 0.4.0."""
         from sequencer.backup._fence import FenceFacts
 

@@ -134,7 +134,7 @@ class Connection:
         """Return this connection with the id and the addresses that a node has told; given ones stay."""
         return replace(self, cluster=self.cluster or cluster, addresses=self.addresses or addresses)
 
-    def client(self) -> "Client":
+    def client(self) -> Client:
         """Return a blocking client for publishing, reading and queries. Use it in a `with` block.
 
         Raises:
@@ -144,7 +144,7 @@ class Connection:
 
         return Client(**client_arguments(self))
 
-    def async_client(self) -> "AsyncClient":
+    def async_client(self) -> AsyncClient:
         """Return an asyncio client. Use it in an `async with` block.
 
         Without `addresses` and `cluster`, this call blocks while it asks a node for them.

@@ -52,7 +52,7 @@ class LogAccess:
     Each method raises `RejectedError` if all nodes refuse the connection.
     """
 
-    def __init__(self, admin: "Admin") -> None:
+    def __init__(self, admin: Admin) -> None:
         self._admin = admin
 
     def send(
@@ -200,13 +200,13 @@ class LogAccess:
 class _Link:
     """A client of the log, with a deadline and the errors of its connections."""
 
-    def __init__(self, admin: "Admin", timeout_s: float, *, role: str = "operator") -> None:
+    def __init__(self, admin: Admin, timeout_s: float, *, role: str = "operator") -> None:
         self.client = admin.log_client(role=role)
         self.errors = ConnectionErrors(admin.resolved().addresses)
         self._clock = admin.environment.clock
         self._deadline_s = self._clock.monotonic() + timeout_s
 
-    def events(self) -> Iterator["NativeEvent"]:
+    def events(self) -> Iterator[NativeEvent]:
         """Yield the client's events until the deadline, except for those about connections."""
         while (left_s := self._deadline_s - self._clock.monotonic()) > 0:
             for event in self.client.poll(left_s):

@@ -40,7 +40,7 @@ _OTHER_STORE: Final = Step(
 class OwnState:
     """The sources of a state of one service. The libraries for stores load slowly, so they are imported on demand."""
 
-    def __init__(self, admin: "Admin", view: ServiceView) -> None:
+    def __init__(self, admin: Admin, view: ServiceView) -> None:
         self._admin = admin
         self._view = view
 
@@ -87,7 +87,7 @@ class OwnState:
         if not is_new and (own := max((one.snapshot_at for one in reports), default=0)):
             return own
 
-        def newest(store: "ObjectStore") -> int | None:
+        def newest(store: ObjectStore) -> int | None:
             from sequencer.backup import SnapshotStore, StoredSnapshot
 
             found = SnapshotStore(store, cluster=self._cluster, service=view.id).usable()
@@ -103,10 +103,10 @@ class OwnState:
     def _has_log(self, position: int) -> bool:
         return position >= self._start or self._store_with_log(position) is not None
 
-    def _store_with_log(self, position: int) -> "ObjectStore | None":
+    def _store_with_log(self, position: int) -> ObjectStore | None:
         from sequencer.backup import LogArchive
 
-        def has_it(store: "ObjectStore") -> "ObjectStore | None":
+        def has_it(store: ObjectStore) -> ObjectStore | None:
             reach = LogArchive(store, cluster=self._cluster).reach(Position(position), self._start)
             return store if reach >= self._start else None
 
@@ -139,7 +139,7 @@ class OwnState:
                 yield piece.at, piece.frames
         yield from self._admin.log.read_to_end(position)
 
-    def _ask(self, question: Callable[["ObjectStore"], T | None]) -> T | None:
+    def _ask(self, question: Callable[[ObjectStore], T | None]) -> T | None:
         from sequencer.backup._store_race import first_answer
 
         return first_answer(self._stores, question, self._admin.environment, timeout_s=_STORES_S)
@@ -154,7 +154,7 @@ class OwnState:
         return str(self._admin.resolved().cluster)
 
     @cached_property
-    def _stores(self) -> "list[ObjectStore]":
+    def _stores(self) -> list[ObjectStore]:
         """The stores of the connection; without any, those that the cluster knows."""
         from sequencer.object_store import ObjectStore
 

@@ -124,7 +124,7 @@ class Profiles:
         """Return the name of the default profile; None if there is none."""
         try:
             return self._default.read_text(encoding="utf-8", errors="replace").strip() or None
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def use(self, name: str | None) -> None:

@@ -53,7 +53,7 @@ class ReaderAdmin:
         command_options: Text to append to advised commands, such as ` --profile prod`.
     """
 
-    def __init__(self, admin: "Admin", name: str, command_options: str = "") -> None:
+    def __init__(self, admin: Admin, name: str, command_options: str = "") -> None:
         self._admin, self.name, self._options = admin, name, command_options
 
     def status(self) -> ReaderHealth:
@@ -152,7 +152,7 @@ class ReaderAdmin:
         """
         return self._order(OrderKind.REWIND, self.check_rebuild(position), self.status().status, wait_s)
 
-    def delete(self) -> "Change":
+    def delete(self) -> Change:
         """Forget the reader's cursor, and release its hold. Refused while an instance is active.
 
         Its target stays as it is. An instance that starts later is a new reader.
@@ -186,7 +186,7 @@ class ReaderAdmin:
                 FailedError
             ) from error
 
-    def _send(self, kind: OrderKind, position: int) -> "Change":
+    def _send(self, kind: OrderKind, position: int) -> Change:
         path = f"/v1/readers/{quote(self.name, safe='')}/orders"
         return self._admin.change("POST", path, {"kind": kind.value, "position": position})
 
@@ -254,7 +254,7 @@ class ReaderAdmin:
         floor = leader.retention.floor
         return self._admin.log.find(leader.positions.start, lambda frame: frame.at >= floor).at
 
-    def _stored_log(self) -> "ArchivedLog":
+    def _stored_log(self) -> ArchivedLog:
         # The libraries of the stores load slowly.
         from sequencer.backup import ArchivedLog, LogArchive
         from sequencer.object_store import ObjectStore

@@ -21,7 +21,7 @@ class SchemaAdmin:
     cluster version 4, and the permission `administer`.
     """
 
-    def __init__(self, admin: "Admin") -> None:
+    def __init__(self, admin: Admin) -> None:
         self._admin = admin
 
     def catalogue(self, *, timeout_s: float = WAIT_S) -> Catalogue:

@@ -1,7 +1,7 @@
 """Judges a secondary site from the reports of its processes."""
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -23,7 +23,6 @@ from sequencer.types import Position
 
 _PAUSE_S: Final = 0.2
 _PAGE_S: Final = 5.0
-T = TypeVar("T")
 
 
 def members_probe(admin: Admin, primary: str) -> Callable[[float], bool]:
@@ -177,7 +176,7 @@ def code_warnings(secondary: Secondary) -> list[str]:
     ]
 
 
-def _attempt(ask: Callable[[Admin, str], T], admin: Admin, address: str) -> T | SequencerError:
+def _attempt[T](ask: Callable[[Admin, str], T], admin: Admin, address: str) -> T | SequencerError:
     try:
         return ask(admin, address)
     except SequencerError as error:

@@ -222,7 +222,7 @@ def _read_beside_certificates(tls: str, name: str) -> str:
     path = Path(tls, name)
     try:
         return read_text_file(path).strip()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
     except (OSError, EncodingError) as error:
         raise ConfigError(f"{path} cannot be read: {error}.", path=str(path)) from error

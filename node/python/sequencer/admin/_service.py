@@ -60,7 +60,7 @@ class Service:
         id: Id of the service in the log.
     """
 
-    def __init__(self, admin: "Admin", service: str | int, explicit_id: int | None = None) -> None:
+    def __init__(self, admin: Admin, service: str | int, explicit_id: int | None = None) -> None:
         if isinstance(service, int):
             self.name, self.id = _find_name(admin, service), service
         else:
@@ -324,7 +324,7 @@ class Service:
         return self._log.send(FrameKind.SERVICE_REGISTRATION, body, hints=_DELETE_HINTS)
 
 
-def _find_name(admin: "Admin", service: int) -> str:
+def _find_name(admin: Admin, service: int) -> str:
     """Return the name under which a service is registered; without an admin endpoint, one made of its id."""
     known = admin.leader().services if admin.connection.admin_endpoints else ()
     return next((one.name for one in known if one.id == service), f"service-{service}")

@@ -46,7 +46,7 @@ def check_numbers(**numbers: int | None) -> None:
 class ServiceLog:
     """Sends and finds the frames of one service."""
 
-    admin: "Admin"
+    admin: Admin
     name: str
     id: int
 

@@ -73,7 +73,7 @@ class ServiceRoutes:
         except UnavailableError:
             if is_needed:
                 raise
-        except (RefusedError, FailedError):
+        except RefusedError, FailedError:
             # The caller goes on with the log alone, where the leader refuses an unknown service too.
             pass
         return None

@@ -9,7 +9,6 @@ A take-over has only the last two steps: the next version ends the epoch in plac
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from sequencer._problems import Problem, Step
 from sequencer.admin._log import Appended
@@ -78,9 +77,6 @@ class Switch:
     differing: int = 0
 
 
-_Change = TypeVar("_Change", bound=Switch | TakeOver)
-
-
 def ignore(_: object) -> None:
     """Take a report of progress, for callers that want none."""
 
@@ -91,9 +87,9 @@ def read_switch(log: ServiceLog, request: Appended, *, version: int | None, at: 
     return Switch(request=request, version=version, epoch=frame.epoch, start=Position(max(frame.at, at)))
 
 
-def wait_for_change(
-    log: ServiceLog, change: _Change, *, wait_s: float, advice: Step, on_progress: Callable[[_Change], None]
-) -> _Change:
+def wait_for_change[Change: Switch | TakeOver](
+    log: ServiceLog, change: Change, *, wait_s: float, advice: Step, on_progress: Callable[[Change], None]
+) -> Change:
     """Wait for the end of the previous epoch, and then for the next version; each at most `wait_s` seconds.
 
     Args:

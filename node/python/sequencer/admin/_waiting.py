@@ -1,14 +1,11 @@
 """Waits for a condition by the clock of an environment."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from sequencer.environment import Clock
 
-T = TypeVar("T")
 
-
-def wait_for(
+def wait_for[T](
     look: Callable[[], T | None], *, clock: Clock, timeout_s: float, every_s: float = 0.1
 ) -> T | None:
     """Call `look` until it returns something other than None or False, and return that; None after the timeout.

@@ -67,7 +67,7 @@ class AdminClient:
         """Return whether the node is ready; false if it does not answer."""
         try:
             self._request("GET", "/readyz", None, timeout_s=2.0)
-        except (UnavailableError, RefusedError, FailedError):
+        except UnavailableError, RefusedError, FailedError:
             return False
         return True
 
@@ -160,7 +160,7 @@ def _error(url: str, status: int, data: bytes) -> RefusedError | UnavailableErro
     try:
         body = msgspec.json.decode(data, type=dict[str, Any])
         kind, message = str(body["kind"]), str(body["message"])
-    except (msgspec.DecodeError, KeyError):
+    except msgspec.DecodeError, KeyError:
         if status == 503:
             return UnavailableError(f"{url} is not ready.", retry_after_s=1.0)
         text = f"{url} returned HTTP status {status}. Is it the admin endpoint of a node?"

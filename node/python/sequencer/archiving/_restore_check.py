@@ -78,7 +78,7 @@ class _Check(NamedTuple):
         is_whole = all((one.name, one.is_gateway) in covered for one in self.services)
         return not self.obstacle and self.agrees_with(window) and not is_whole
 
-    def is_like(self, other: "_Check") -> bool:
+    def is_like(self, other: _Check) -> bool:
         """Return whether the same things are restorable in both checks, and no gap or cut lies between them."""
         stranded = [
             {(it.name, it.is_gateway, it.replay_from is None) for it in one.services} for one in (self, other)

@@ -171,7 +171,7 @@ class StateSearch:
             return False
         try:
             frames = decode_frames(self._archive.fetch(part), at=part.first, previous_term=part.term_before)
-        except (ConfigError, CorruptionError, StorageError):
+        except ConfigError, CorruptionError, StorageError:
             return False
         # A node notes its clock, which may be ahead of the last frame. Frames that replace lost ones come later still.
         return not any(one.end == offer.position and one.timestamp_ns <= offer.time_ns for one in frames)

@@ -57,7 +57,7 @@ class Unstored:
             self.news_s = now_s if self.news_s is None else self.news_s
             self.hurry(now_s)
 
-    def take(self, limit_bytes: int) -> "Unstored":
+    def take(self, limit_bytes: int) -> Unstored:
         """Remove and return the first pieces, up to a size, but at least one."""
         count = max(1, sum(piece.end - self.at <= limit_bytes for piece in self.pieces))
         part = Unstored(self.at, self._delay_s)

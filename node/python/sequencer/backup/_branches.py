@@ -210,7 +210,7 @@ def _branches_before(
 def _frames(archive: LogArchive, part: LogPart) -> list[Frame] | None:
     try:
         return decode_frames(archive.fetch(part), at=part.first, previous_term=part.term_before)
-    except (CorruptionError, StorageError):
+    except CorruptionError, StorageError:
         return None
 
 
@@ -224,7 +224,7 @@ def _find_fork(archive: LogArchive, end: Position, nodes: ReadLog, commit: Posit
             continue
         try:
             stored = archive.fetch(part)
-        except (CorruptionError, StorageError):
+        except CorruptionError, StorageError:
             continue
         is_common = is_trimmed = False
         # A frame of the nodes may reach beyond the part. If none begins with the part, there are no pieces.

@@ -3,7 +3,7 @@
 import heapq
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from sequencer._native import CoreState
 from sequencer.backup._archived_log import ArchivedLog
@@ -16,7 +16,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position
 
-OnProgress: TypeAlias = Callable[[int, int], None]
+type OnProgress = Callable[[int, int], None]
 """Called with the bytes of log that were read, and with all bytes."""
 _TIME_NS_MAX: Final = 2**64 - 1
 _BATCH_MAX: Final = 1000

@@ -190,7 +190,7 @@ class _Search:
                     problem = (
                         f"must be retrieved from storage class {problem_of(error).facts['storage_class']} in"
                     )
-                except (CorruptionError, StorageError):
+                except CorruptionError, StorageError:
                     problem = "is damaged in"
         return problem, None
 

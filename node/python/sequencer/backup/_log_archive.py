@@ -192,7 +192,7 @@ class LogArchive:
             parts.append(_bridge(origin))
         return sorted(parts)
 
-    def _ancestor(self, origin: Origin) -> "LogArchive":
+    def _ancestor(self, origin: Origin) -> LogArchive:
         return LogArchive(self.store, cluster=origin.cluster)
 
     # Writing and reading.

@@ -3,7 +3,7 @@
 import hashlib
 import re
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -11,7 +11,6 @@ from sequencer.errors import ConfigError, CorruptionError, StorageError, Unsuppo
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
-T = TypeVar("T")
 _CHECK: Final = re.compile(rb',"check":"([0-9a-f]{32})"}$')
 
 
@@ -25,7 +24,9 @@ def encode_manifest(manifest: msgspec.Struct) -> bytes:
     return b'%s,"check":"%s"}' % (body, short_hash(body).encode())
 
 
-def decode_manifest(data: bytes, wanted: type[T], what: str, *, newest_format: int, position: int = 0) -> T:
+def decode_manifest[T](
+    data: bytes, wanted: type[T], what: str, *, newest_format: int, position: int = 0
+) -> T:
     """Decode an object.
 
     Args:

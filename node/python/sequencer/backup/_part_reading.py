@@ -7,7 +7,7 @@ Invariant: no frames are returned before the hash of their whole part has matche
 
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from sequencer._native import short_hashes
 from sequencer._system._store_provider import READS_AT_ONCE
@@ -15,8 +15,8 @@ from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart
 from sequencer.errors import CorruptionError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore
 
-Unusable: TypeAlias = CorruptionError | StorageError
-_Download: TypeAlias = tuple[LogPart, bytes | memoryview | Unusable]
+type Unusable = CorruptionError | StorageError
+type _Download = tuple[LogPart, bytes | memoryview | Unusable]
 _LANES: Final = 4
 _AHEAD_BYTES: Final = (READS_AT_ONCE + _LANES) * PART_BYTES_MAX
 """All requests stay busy while one group is hashed. With that group, a reader holds 16 full parts at most."""

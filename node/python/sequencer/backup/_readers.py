@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from itertools import islice, takewhile
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from sequencer._native import CoreState, decode_version
 from sequencer._records._switch_records import Base
@@ -27,7 +27,7 @@ from sequencer.object_store._bucket_errors import ColdObjectError
 from sequencer.types import Position, service_id
 
 _LOG = logging.getLogger(__name__)
-HasLog: TypeAlias = Callable[[Position], bool]
+type HasLog = Callable[[Position], bool]
 """Returns whether one store has the log from a position up to the point in question."""
 
 
@@ -76,7 +76,7 @@ class Readers:
         self.lost: dict[tuple[int, Base], LostBase] = {}
         self.cold: dict[int, ColdObjectError] = {}
 
-    def only(self, reader: Reader) -> "Readers":
+    def only(self, reader: Reader) -> Readers:
         """Return the service and the gateway group with the name of a reader, with what is known about them so far."""
         other = copy.copy(self)
         other._is_ignored = reader.name.__ne__

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from sequencer._native import decode_frames, survey_frames
 from sequencer._records._anchors import Anchor, anchor_at, anchor_before, frame_size
@@ -26,7 +26,7 @@ from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 
-ReadLog: TypeAlias = Callable[[Position, Position], Iterator[LogPiece]]
+type ReadLog = Callable[[Position, Position], Iterator[LogPiece]]
 """Yields the log between two positions, without a gap. It may begin later and end earlier, if it lacks the rest."""
 
 
@@ -109,7 +109,7 @@ def repair_log(
 def _is_intact(archive: LogArchive, part: LogPart) -> bool:
     try:
         archive.fetch(part)
-    except (ConfigError, CorruptionError, StorageError):
+    except ConfigError, CorruptionError, StorageError:
         # A damaged header looks like a missing key.
         return False
     return True

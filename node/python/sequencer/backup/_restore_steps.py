@@ -192,7 +192,7 @@ class Restore:
             stored = self._list()
             try:
                 return stored, self._read(stored, checkpoint)
-            except (ConfigError, CorruptionError):
+            except ConfigError, CorruptionError:
                 if not any(may_be_lost(store, self.source, stored.end) for store in self.stores):
                     raise
             self.stores[0].environment.clock.sleep(_LOOK_EVERY_S)
@@ -215,7 +215,7 @@ class Restore:
             self._compare_stores(read_from)
             state = stored.state_at(self.point, on_progress, known=known, read_from=read_from)
             self._compare_stores(state.position)
-        except (ConfigError, CorruptionError):
+        except ConfigError, CorruptionError:
             checkpoint.remove()
             raise
         return state

@@ -115,7 +115,7 @@ class Retention:
             oldest = Position(origin.start) if cut is None else cut.point
             try:
                 yield _Spared(StoredCluster([self._store], other).needed_from(oldest, reads_all=True), end)
-            except (CorruptionError, StorageError):
+            except CorruptionError, StorageError:
                 yield _Spared(Position(0), end)
 
     def _delete(self, start: Position, spared: Sequence[_Spared]) -> None:

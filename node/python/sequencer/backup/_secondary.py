@@ -14,7 +14,7 @@ import logging
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 from datetime import UTC, datetime
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -41,7 +41,6 @@ _ORIGIN_EVERY_S: Final = 0.5
 """Clients wait for this look during a switchover."""
 _SILENT_S: Final = 180.0
 """An archiver stores the ticks of an idle cluster each minute."""
-T = TypeVar("T")
 
 
 def active_services(state: CoreState) -> list[ActiveService]:
@@ -52,7 +51,7 @@ def active_services(state: CoreState) -> list[ActiveService]:
     ]
 
 
-class _Repeated(Generic[T]):
+class _Repeated[T]:
     """Runs a task again and again in an executor of its own, so that a store that hangs blocks nothing else."""
 
     def __init__(self, work: Callable[[], T], environment: Environment) -> None:

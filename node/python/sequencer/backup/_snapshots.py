@@ -358,7 +358,7 @@ class SnapshotStore:
                 for version in self._versions_at(position):
                     if (manifest := self._read(position, version)) is not None:
                         self.verify(manifest)
-        except (CorruptionError, StorageError):
+        except CorruptionError, StorageError:
             return True
         return False
 
@@ -400,7 +400,7 @@ class SnapshotStore:
     def _key(self, position: int, version: int) -> str:
         return f"{self._folder}/{position:020d}-v{version}"
 
-    def _check(self, snapshot: StoredSnapshot, found: "_Hash") -> None:
+    def _check(self, snapshot: StoredSnapshot, found: _Hash) -> None:
         if found != _Hash(snapshot.bytes, snapshot.hash):
             raise CorruptionError(
                 f"The snapshot at {snapshot.position} of {snapshot.name} in {self.store.location} is damaged: its "

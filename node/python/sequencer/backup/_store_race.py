@@ -11,7 +11,7 @@ import logging
 import math
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from sequencer.backup._log_archive import LogArchive
@@ -19,7 +19,6 @@ from sequencer.environment import Environment
 from sequencer.errors import SequencerError, UnavailableError
 from sequencer.object_store import ObjectStore
 
-T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
 _LOOK_EVERY_S: Final = 0.005
 _ASK_AGAIN_S: Final = 1.0
@@ -36,7 +35,7 @@ def wait_for_any(futures: Collection[Future[Any]], timeout_s: float, look_s: flo
                 return
 
 
-def answering(
+def answering[T](
     users: Sequence[T], store_of: Callable[[T], ObjectStore], ask: Callable[[T], object]
 ) -> list[T]:
     """Return those users of stores whose question ends soon, with any result.
@@ -69,7 +68,7 @@ def silent_last(archives: Sequence[LogArchive]) -> Sequence[LogArchive]:
     return sorted(archives, key=lambda one: one not in quick)
 
 
-def first_answer(
+def first_answer[T](
     stores: Sequence[ObjectStore],
     ask: Callable[[ObjectStore], T | None],
     environment: Environment,

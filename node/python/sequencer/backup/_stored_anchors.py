@@ -35,7 +35,7 @@ def contradicts(archive: LogArchive, anchor: Anchor | None) -> bool:
             return False
         if (differs := known.get((part.name, anchor))) is None:
             differs = anchor_at(archive.fetch(part), part.first, anchor.at) != anchor
-    except (ColdObjectError, ConfigError, CorruptionError, StorageError):
+    except ColdObjectError, ConfigError, CorruptionError, StorageError:
         return False
     if len(known) >= _KNOWN_MAX:
         known.clear()

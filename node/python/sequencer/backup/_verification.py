@@ -216,7 +216,7 @@ def _gaps(runs: Sequence[tuple[Position, Position]], position: Position) -> Iter
         position = max(position, end)
 
 
-def _load(states: CoreStates, state: StoredState) -> tuple[StoredState, "_Errors"]:
+def _load(states: CoreStates, state: StoredState) -> tuple[StoredState, _Errors]:
     errors = _Errors()
     with errors.noting():
         states.load(state)
@@ -249,7 +249,7 @@ class _Errors:
                 self.texts.append(str(error))
             self._missing_keys |= keys
 
-    def extend(self, other: "_Errors") -> None:
+    def extend(self, other: _Errors) -> None:
         self.texts += other.texts
         self._missing_keys |= other._missing_keys
 

@@ -88,7 +88,7 @@ class _Output(NamedTuple):
     rest: object
     bounded: Sequence[tuple[bytes, list[tuple[Decimal, Decimal]]]] = ()
 
-    def may_replace(self, logged: "_Output") -> bool:
+    def may_replace(self, logged: _Output) -> bool:
         """Return whether this output of the new version differs from one in the log only as declared."""
         return self.rest == logged.rest and all(
             new == old or _is_within(new, old, bounds)

@@ -32,7 +32,7 @@ class Unmet(NamedTuple):
     is_lasting: bool = False
     awaits_round: bool = False
 
-    def of_replica(self, replica: int, steps: Sequence[Step] = (), *, is_lasting: bool = True) -> "Unmet":
+    def of_replica(self, replica: int, steps: Sequence[Step] = (), *, is_lasting: bool = True) -> Unmet:
         """Return the reason as that of one replica."""
         text, facts = f"replica {replica}: {self.text}", {"replica": replica, **self.facts}
         return Unmet(self.code, text, facts, steps, is_lasting, self.awaits_round)

@@ -61,7 +61,7 @@ class RunningRound:
         self.owed.append(command)
         self.worker.send(command)
 
-    def feed(self, backlog: Backlog, limit: int, following: "RunningRound | None") -> None:
+    def feed(self, backlog: Backlog, limit: int, following: RunningRound | None) -> None:
         """Send the log up to the start of the following round, and then the state there.
 
         Args:

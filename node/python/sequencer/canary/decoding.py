@@ -5,7 +5,7 @@ import sys
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -13,7 +13,7 @@ from sequencer.canary.differences import Answer
 from sequencer.state_machine import StateMachine, schema_of
 from sequencer.state_machine.message_types import MessageTypes
 
-Classes: TypeAlias = Mapping[tuple[int, int], type[msgspec.Struct]]
+type Classes = Mapping[tuple[int, int], type[msgspec.Struct]]
 """Message classes by schema id and version."""
 NO_CLASSES: Final[Classes] = MappingProxyType({})
 _TEXT_MAX = 200

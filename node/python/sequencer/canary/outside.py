@@ -90,7 +90,7 @@ def _reason_in(text: bytes) -> str:
     """Return the error that Prometheus names, or the first line of another answer."""
     try:
         return str(json.loads(text)["error"])[:_TEXT_MAX]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return text.decode(errors="replace").strip().partition("\n")[0][:_TEXT_MAX]
 
 
@@ -106,5 +106,5 @@ def _judge_series(text: bytes) -> str:
         labels = ", ".join(f"{name}={value}" for name, value in sorted(found[0]["metric"].items()))
         more = f", and {len(found) - 1} others" if len(found) > 1 else ""
         return f"{found[0]['value'][1]} for {{{labels}}}{more}"[:_TEXT_MAX]
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return f"the answer is not one of Prometheus: {text[:80].decode(errors='replace')}"

@@ -24,7 +24,7 @@ def read_report(path: Path) -> CanaryReport | None:
     """Read the report of a replica; None if there is none that this release can read."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=CanaryReport)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

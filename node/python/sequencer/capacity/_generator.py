@@ -71,7 +71,7 @@ class LoadGenerator:
         *,
         window: int,
         probes_always: bool,
-        check: Callable[["LoadGenerator"], None],
+        check: Callable[[LoadGenerator], None],
     ) -> None:
         self._client, self._service, self._check = client, service, check
         self._messages, self._probes_always = messages, probes_always
@@ -160,7 +160,7 @@ class LoadGenerator:
             tag = self._client.query_service(self._service, b"", timeout_s=_STALL_S_MAX, at_least=newest)
             self._probes[tag] = self._probed = newest
 
-    def _take(self, event: "NativeEvent") -> None:
+    def _take(self, event: NativeEvent) -> None:
         if event[0] == "frames":
             self._read = event[1] + len(event[4])
             inputs, _ = _native.decode_inputs(

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -18,7 +18,7 @@ from sequencer.types import FrameKind, Position, service_id
 _BYTES_MAX: Final = 256 << 20
 """Limit for the payloads in memory. The source counts as ended there."""
 
-Encoded: TypeAlias = tuple[int, int, bytes]
+type Encoded = tuple[int, int, bytes]
 """Schema id, schema version and payload."""
 
 

@@ -21,7 +21,7 @@ class Change(Struct, frozen=True):
     name: str
     before: str | None
     after: str | None
-    details: tuple["Change", ...] = ()
+    details: tuple[Change, ...] = ()
 
     @property
     def sign(self) -> Literal["+", "-", "~"]:

@@ -125,7 +125,7 @@ class _Classes:
         def convert() -> object:
             try:
                 return msgspec.json.decode(msgspec.json.encode(field.default), type=self._type(field.shape))
-            except (msgspec.MsgspecError, TypeError, KeyError):
+            except msgspec.MsgspecError, TypeError, KeyError:
                 # Nothing checks a default against its type.
                 return field.default
 

@@ -131,7 +131,7 @@ class _Comparison:
             return holder is not None and operator.eq(
                 *(msgspec.json.decode(one, type=holder) for one in texts)
             )
-        except (msgspec.MsgspecError, TypeError):
+        except msgspec.MsgspecError, TypeError:
             return False
 
     def shapes(

@@ -101,7 +101,7 @@ def _returned(method: Callable[..., object]) -> list[type[Struct]]:
     """Return the message classes in the return annotation of a method."""
     try:
         returned = method_hints(method).get("return")
-    except (NameError, TypeError):
+    except NameError, TypeError:
         return []
     return [one for one in typing.get_args(returned) or (returned,) if is_message(one)]
 

@@ -31,7 +31,7 @@ class DroppedValues:
         self._read = [msgspec.msgpack.Decoder(one) for one in read]
 
     @classmethod
-    def between(cls, written: Form, read: Sequence[Form]) -> "DroppedValues | None":
+    def between(cls, written: Form, read: Sequence[Form]) -> DroppedValues | None:
         """Return the search; None if there is no reader, or if one of them gets all values of each message."""
         if not read or not all(may_drop_values(written, one) for one in read):
             return None

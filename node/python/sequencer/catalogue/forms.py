@@ -58,7 +58,7 @@ class Shape(Struct, frozen=True, omit_defaults=True):
     """
 
     kind: str
-    of: tuple["Shape", ...] = ()
+    of: tuple[Shape, ...] = ()
     name: str = ""
     values: tuple[bool | int | str | None, ...] = ()
     members: tuple[str, ...] = ()
@@ -148,7 +148,7 @@ def read_form(text: str) -> Form | None:
     """Decode a form; None if the text is none that this release understands."""
     try:
         form = _with_shapes(msgspec.json.decode(text, type=Form), _lengthened)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return None
     return form if is_complete(form) else None
 
@@ -280,5 +280,5 @@ def _plain(default: object) -> object:
         return UNSET
     try:
         return json.loads(json.dumps(msgspec.to_builtins(default, order="deterministic"), allow_nan=False))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return UNSET

@@ -4,7 +4,7 @@ import hashlib
 import struct
 from collections.abc import Iterable, Iterator, Mapping
 from enum import IntFlag
-from typing import Any, Final, Literal, NamedTuple, TypeAlias
+from typing import Any, Final, Literal, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from sequencer.catalogue.forms import Form, read_form
 from sequencer.errors import FailedError
 
 CATALOGUE_CLUSTER_VERSION: Final = 4
-PartKind: TypeAlias = Literal["service", "reader", "gateway"]
+type PartKind = Literal["service", "reader", "gateway"]
 
 _ENTRY = struct.Struct("<HHBI")
 

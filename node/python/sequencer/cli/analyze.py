@@ -94,7 +94,7 @@ def analyze(
         _print_summary(analysis, file, options)
 
 
-def _print_summary(analysis: "Analysis", file: Path, options: ConnectionOptions) -> None:
+def _print_summary(analysis: Analysis, file: Path, options: ConnectionOptions) -> None:
     from sequencer.analysis._text import count_text, ns_text, period_text
 
     when = f", {period_text(analysis.first_ns, analysis.last_ns)}" if analysis.frames else ""

@@ -147,7 +147,7 @@ def run_sweep(
 @contextlib.contextmanager
 def _open_source(
     given: SweepOptions, options: ConnectionOptions
-) -> Iterator["Iterable[msgspec.Struct] | Recording"]:
+) -> Iterator[Iterable[msgspec.Struct] | Recording]:
     from sequencer.capacity import Recording
 
     if (
@@ -199,7 +199,7 @@ def _generated(name: str) -> Iterable[msgspec.Struct]:
     function = getattr(load_module(module, path="generate"), attribute, None) if module else None
     try:
         signature_of(function).bind()  # type: ignore[arg-type]  # raises for what is not callable
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         text = f"{name!r} names no function without arguments. Write module:function."
         raise ConfigError(text, path="generate") from None
     if not isinstance(messages := function(), Iterable):  # type: ignore[misc]  # checked above
@@ -220,7 +220,7 @@ def _interrupted_by_signals() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def print_sweep(result: "SweepResult") -> None:
+def print_sweep(result: SweepResult) -> None:
     """Print the tables and the findings."""
     from sequencer.capacity._findings import mix, number
 

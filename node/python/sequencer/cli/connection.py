@@ -173,7 +173,7 @@ class ConnectionOptions:
             print_note(f"This command is for cluster {admin.resolved().cluster} ({source}).")
         return admin
 
-    def client(self, *, changes: bool = False) -> "Client":
+    def client(self, *, changes: bool = False) -> Client:
         """Return a client of the selected cluster. The caller must enter its context. `changes` is as for `admin`."""
         return self.admin(changes=changes).resolved().client()
 

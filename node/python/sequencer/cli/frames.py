@@ -46,7 +46,7 @@ def print_selected(
     wanted: FrameFilter,
     count: int | None,
     output: Output,
-    types: "MessageTypes | None",
+    types: MessageTypes | None,
 ) -> None:
     """Print the frames that pass a filter, and stop after `count` of them."""
     for field in wanted.unknown_fields():
@@ -77,7 +77,7 @@ def print_selected(
         )
 
 
-def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes | None" = None) -> None:
+def print_frames(frames: Iterable[Frame], output: Output, types: MessageTypes | None = None) -> None:
     """Print a line for each frame, and flush the output."""
     if output is Output.JSON:
         # JSON is always UTF-8, regardless of the terminal's encoding.
@@ -88,7 +88,7 @@ def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes |
     sys.stdout.flush()
 
 
-def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
+def to_text(frame: Frame, types: MessageTypes | None = None) -> str:
     """Format a frame as a line of text."""
     content = content_text(frame, types)
     source = service_name(frame, types) or frame.source_id
@@ -105,7 +105,7 @@ def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     )
 
 
-def content_text(frame: Frame, types: "MessageTypes | None") -> str:
+def content_text(frame: Frame, types: MessageTypes | None) -> str:
     """Describe the payload of a frame."""
     if (record := read_record(frame)) is not None:
         return str(record)
@@ -122,7 +122,7 @@ def content_text(frame: Frame, types: "MessageTypes | None") -> str:
     return types.show(*content_of(frame))
 
 
-def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
+def to_json(frame: Frame, types: MessageTypes | None = None) -> str:
     """Format a frame as JSON. The payload is in base64, and also in plain text if it is UTF-8."""
     fields: dict[str, Any] = {
         "position": frame.at,
@@ -163,7 +163,7 @@ def time_text(timestamp_ns: int) -> str:
     seconds, rest_ns = divmod(timestamp_ns, 1_000_000_000)
     try:
         moment = datetime.fromtimestamp(seconds, UTC)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         # The clock was wrong by centuries.
         return f"{timestamp_ns:>26}ns"[-27:]
     return f"{moment:%Y-%m-%dT%H:%M:%S}.{rest_ns // 1000:06}Z"

@@ -97,7 +97,7 @@ class FilterOptions:
         if self.since is not None and any(one is not None and one is not False for one in others):
             raise typer.BadParameter("--since says where to begin. Leave out --from and --from-end.")
 
-    def filter(self, types: "MessageTypes | None") -> FrameFilter:
+    def filter(self, types: MessageTypes | None) -> FrameFilter:
         """Return the filter, or raise `typer.BadParameter` for an unknown class, or a wrong value."""
         try:
             return FrameFilter(
@@ -149,7 +149,7 @@ def disk_of(log: Path | None, options: ConnectionOptions) -> Path | None:
     return log
 
 
-def open_frames(disk: Path | None, options: ConnectionOptions) -> "LogDirectory | ClusterLog":
+def open_frames(disk: Path | None, options: ConnectionOptions) -> LogDirectory | ClusterLog:
     """Return the log in a data directory, or else that of the cluster, for reading frames."""
     # Import the SDK only here: it loads slowly, and `subscribe` does not need it.
     from sequencer.replay import ClusterLog
@@ -158,7 +158,7 @@ def open_frames(disk: Path | None, options: ConnectionOptions) -> "LogDirectory 
     return ClusterLog(options.connection()) if disk is None else LogDirectory(disk, _named_stores(options))
 
 
-def open_history(disk: Path | None, options: ConnectionOptions) -> "LogHistory":
+def open_history(disk: Path | None, options: ConnectionOptions) -> LogHistory:
     """Return the log in a data directory, or else that of the cluster, for a replay or a table."""
     from sequencer.replay import ClusterLog, RecordedLog
 
@@ -167,7 +167,7 @@ def open_history(disk: Path | None, options: ConnectionOptions) -> "LogHistory":
     )
 
 
-def open_stored(log: Path | None, options: ConnectionOptions) -> "LogHistory":
+def open_stored(log: Path | None, options: ConnectionOptions) -> LogHistory:
     """Return the log in the selected stores, for `--stored`."""
     from sequencer.replay import StoredLog
 

@@ -132,7 +132,7 @@ def print_note(text: str) -> None:
     sys.stderr.write(f"{printable_lines(adapt_advice(text))}\n")
 
 
-def make_line(text: str, style: str = "") -> "Text":
+def make_line(text: str, style: str = "") -> Text:
     """Return one line of a view."""
     from rich.text import Text
 
@@ -141,7 +141,7 @@ def make_line(text: str, style: str = "") -> "Text":
 
 def make_table(
     columns: Sequence[str], rows: Iterable[Sequence[object]], *, right: Sequence[str] = ()
-) -> "Table":
+) -> Table:
     """Return a table. The columns named in `right` contain numbers and are right-aligned."""
     from rich.table import Table
 
@@ -153,12 +153,12 @@ def make_table(
     return table
 
 
-def print_table(view: "RenderableType") -> None:
+def print_table(view: RenderableType) -> None:
     """Print a table, or another view."""
     make_console().print(view)
 
 
-def print_updates(views: Iterable["RenderableType"]) -> None:
+def print_updates(views: Iterable[RenderableType]) -> None:
     """Show each view in place of the one before. Without a terminal, print one below the other."""
     from rich.live import Live
 
@@ -172,7 +172,7 @@ def print_updates(views: Iterable["RenderableType"]) -> None:
             live.update(view, refresh=True)
 
 
-def make_console(*, stderr: bool = False) -> "Console":
+def make_console(*, stderr: bool = False) -> Console:
     """Return a console for views and progress bars. Without a terminal, its lines are not wrapped."""
     from sequencer.cli._console import TextConsole
 

@@ -37,9 +37,9 @@ class _Conversion:
     def coerce(self, value: object, param: Any, **others: object) -> object:  # noqa: ANN401  # of typer
         try:
             if value is None:
-                return () if param.multiple or param.nargs == -1 else None
+                return None
             return _plain(value, param.type_descriptor.annotation, param.type_descriptor.parameter_info)
-        except (AttributeError, LookupError, ValueError):
+        except AttributeError, LookupError, ValueError:
             return self.of_typer().coerce(value, param=param, **others)
 
 

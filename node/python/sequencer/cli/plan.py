@@ -100,7 +100,7 @@ def _active_versions(options: ConnectionOptions) -> dict[str, int]:
         return {}
 
 
-def _print_plan(found: "Plan") -> None:
+def _print_plan(found: Plan) -> None:
     for program in found.programs:
         _print_program(program)
     programs = {one.program: one for one in found.programs}
@@ -134,7 +134,7 @@ def _print_plan(found: "Plan") -> None:
     print_text("", f"Plan: {added} to add, {changed} to change. {result}.", color=None if found.ok else "red")
 
 
-def _print_program(one: "Program") -> None:
+def _print_program(one: Program) -> None:
     if not one.is_changed:
         print_text(f"  {one.program}: same messages" + (", same types of state" if one.state == () else ""))
     else:
@@ -147,14 +147,14 @@ def _print_program(one: "Program") -> None:
         print_text(f"    {sentence}")
 
 
-def _change_lines(changes: Sequence["Change"], prefix: str) -> Iterator[tuple[str, str]]:
+def _change_lines(changes: Sequence[Change], prefix: str) -> Iterator[tuple[str, str]]:
     for one in changes:
         texts = " -> ".join(text for text in (one.before, one.after) if text is not None)
         yield one.sign, f"{one.sign} {prefix}{one.name}" + (f": {texts}" if one.before != one.after else "")
         yield from ((sign, f"    {line}") for sign, line in _change_lines(one.details, ""))
 
 
-def _print_course(title: str, course: "Course", programs: dict[str, "Program"], *, is_revert: bool) -> None:
+def _print_course(title: str, course: Course, programs: dict[str, Program], *, is_revert: bool) -> None:
     if course.turns:
         print_text("", f"{title}:")
     for turn in course.turns:
@@ -165,7 +165,7 @@ def _print_course(title: str, course: "Course", programs: dict[str, "Program"], 
             print_text(f"     Accepted here, but the cluster needs its own consent: {one.text}.")
 
 
-def _action(one: "Program", *, is_revert: bool) -> str:
+def _action(one: Program, *, is_revert: bool) -> str:
     """Return how a program takes over. The cluster promotes no version by itself."""
     if one.is_new:
         return "delete it" if is_revert else "start it"

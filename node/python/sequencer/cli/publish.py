@@ -93,7 +93,7 @@ def publish(
     except KeyboardInterrupt:
         report.stopped("Interrupted")
         raise typer.Exit(ExitCode.FAILED) from None
-    except (SessionClosedError, typer.BadParameter):
+    except SessionClosedError, typer.BadParameter:
         report.stopped("Failed")
         raise
     except SequencerError:

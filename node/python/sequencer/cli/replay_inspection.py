@@ -78,7 +78,7 @@ class Inspection:
             raise typer.BadParameter("use only one of --to, --break-at, --test-at and --diverged.")
         return next(iter(named), None)
 
-    def run(self, found: "ServiceReplay", until: int | None, log: "LogHistory", output: Output) -> None:
+    def run(self, found: ServiceReplay, until: int | None, log: LogHistory, output: Output) -> None:
         """Examine the state at the end of a replay."""
         from sequencer.replay.inspection import debug_input, write_failing_test
 
@@ -115,7 +115,7 @@ class Proof(NamedTuple):
     doubt: str
 
 
-def state_at(found: "ServiceReplay", until: int | None) -> "tuple[Kernel, Proof]":
+def state_at(found: ServiceReplay, until: int | None) -> tuple[Kernel, Proof]:
     """Return the kernel of a replay that should end at a position, and how far the log proves its state.
 
     Raises:
@@ -145,7 +145,7 @@ def state_at(found: "ServiceReplay", until: int | None) -> "tuple[Kernel, Proof]
     return kernel, Proof(report.outputs, differs_at, doubt)
 
 
-def ask_state(kernel: "Kernel", query: msgspec.Struct, module: str) -> tuple[str, object, str]:
+def ask_state(kernel: Kernel, query: msgspec.Struct, module: str) -> tuple[str, object, str]:
     """Return the answer of a state to a query: the name of its class, its JSON value, and its text.
 
     Args:
@@ -162,7 +162,7 @@ def ask_state(kernel: "Kernel", query: msgspec.Struct, module: str) -> tuple[str
     return type(known).__qualname__, json_fields(known), text
 
 
-def _show(kernel: "Kernel", report: "ReplayReport", proof: Proof) -> None:
+def _show(kernel: Kernel, report: ReplayReport, proof: Proof) -> None:
     from sequencer.replay._shown_state import shown_state
 
     shown = {
@@ -176,7 +176,7 @@ def _show(kernel: "Kernel", report: "ReplayReport", proof: Proof) -> None:
     print_json(shown)
 
 
-def _ask(kernel: "Kernel", message: str, fields: str, output: Output) -> None:
+def _ask(kernel: Kernel, message: str, fields: str, output: Output) -> None:
     from sequencer.state_machine.log_time import to_datetime
 
     query = parse_message(load_message_class(message), fields)
@@ -190,7 +190,7 @@ def _ask(kernel: "Kernel", message: str, fields: str, output: Output) -> None:
         )
 
 
-def _compare(kernel: "Kernel", path: Path, output: Output) -> None:
+def _compare(kernel: Kernel, path: Path, output: Output) -> None:
     from sequencer.replay.inspection import compare_diverged
 
     found = compare_diverged(kernel, path)

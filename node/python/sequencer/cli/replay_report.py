@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 _SHADOW_SHOWN = 3
 
 
-def print_replay(found: "ServiceReplay", output: Output) -> None:
+def print_replay(found: ServiceReplay, output: Output) -> None:
     """Print the result of a replay, and fail if it found a difference or compared nothing."""
     if output is Output.JSON:
         print_json(report_facts(found.report, found.name))
@@ -28,7 +28,7 @@ def print_replay(found: "ServiceReplay", output: Output) -> None:
     found.check_compared()
 
 
-def print_replays(replays: Mapping[str, Callable[[], "ServiceReplay"]], output: Output) -> None:
+def print_replays(replays: Mapping[str, Callable[[], ServiceReplay]], output: Output) -> None:
     """Run the replays of several services, print one summary, and fail unless each has proved equality."""
     results: dict[str, dict[str, Any]] = {}
     for name, replay in replays.items():
@@ -71,7 +71,7 @@ def print_replays(replays: Mapping[str, Callable[[], "ServiceReplay"]], output: 
         raise Problem("not_compared", text, facts, steps).error(FailedError)
 
 
-def _check_outputs_compared(report: "ReplayReport", name: str) -> None:
+def _check_outputs_compared(report: ReplayReport, name: str) -> None:
     """Raise a `FailedError` if only other versions have outputs. A digest then proves nothing about the answers."""
     others = any(one.outputs for one in report.epochs if one.omission not in (None, "out_of_range"))
     is_shadowed = report.shadow is not None and report.shadow.causes and not report.shadow.differing
@@ -81,14 +81,14 @@ def _check_outputs_compared(report: "ReplayReport", name: str) -> None:
         raise Problem("not_compared", text, {"service": name}, (step,)).error(FailedError)
 
 
-def _needs_details(report: "ReplayReport") -> bool:
+def _needs_details(report: ReplayReport) -> bool:
     """Return whether a row of the summary would hide something: a difference, or log that was not compared."""
     is_whole = all(one.is_own and not one.left_out for one in report.epochs) and report.snapshot is None
     is_plain = not report.bad_inputs and report.stopped_at is None and report.shadow is None
     return not (report.is_equal and is_whole and is_plain)
 
 
-def report_facts(report: "ReplayReport", service: str) -> dict[str, Any]:
+def report_facts(report: ReplayReport, service: str) -> dict[str, Any]:
     """Convert the report for JSON output, with payloads in base64."""
     facts: dict[str, Any] = msgspec.to_builtins(report)
     return {
@@ -100,7 +100,7 @@ def report_facts(report: "ReplayReport", service: str) -> dict[str, Any]:
     }
 
 
-def print_report(report: "ReplayReport", service: str) -> None:
+def print_report(report: ReplayReport, service: str) -> None:
     """Print the report as text."""
     begun = (
         "empty state" if report.snapshot is None else "an export" if report.is_from_export else "a snapshot"
@@ -175,7 +175,7 @@ def print_report(report: "ReplayReport", service: str) -> None:
             print_difference(difference, "difference")
 
 
-def _result(share: "EpochShare") -> str:
+def _result(share: EpochShare) -> str:
     """Describe what was compared in an epoch, or why nothing was."""
     needed = " and ".join(str(version) for version in sorted({share.version, share.runner}))
     match share.omission:
@@ -196,7 +196,7 @@ def _result(share: "EpochShare") -> str:
             return "not compared, it ends before the first position to compare"
 
 
-def print_difference(difference: "Difference", title: str) -> None:
+def print_difference(difference: Difference, title: str) -> None:
     """Print a difference with its decoded messages."""
     where = f"epoch {difference.epoch}, k {difference.k}" if difference.k else f"epoch {difference.epoch}"
     ordinal = "" if difference.ordinal is None else f", output {difference.ordinal + 1} for it"
@@ -217,7 +217,7 @@ def print_difference(difference: "Difference", title: str) -> None:
         print_table(make_table(("", "field", "this code", "the log"), rows))
 
 
-def answer_rows(computed: "Answer | None", logged: "Answer | None") -> list[tuple[str, str, str, str]]:
+def answer_rows(computed: Answer | None, logged: Answer | None) -> list[tuple[str, str, str, str]]:
     """Return each field of two answers: `*` if it differs, its path, and both values."""
     own, other = _rows(computed), _rows(logged)
     return [
@@ -226,7 +226,7 @@ def answer_rows(computed: "Answer | None", logged: "Answer | None") -> list[tupl
     ]
 
 
-def _rows(answer: "Answer | None") -> dict[str, str]:
+def _rows(answer: Answer | None) -> dict[str, str]:
     if answer is None:
         return {"": "no output"}
     schema = f"schema {answer.schema_id} version {answer.schema_version}"
@@ -234,7 +234,7 @@ def _rows(answer: "Answer | None") -> dict[str, str]:
     return rows | (answer.fields if answer.fields is not None else {"payload": f"0x{answer.payload.hex()}"})
 
 
-def describe_answer(answer: "Answer") -> str:
+def describe_answer(answer: Answer) -> str:
     """Return a decoded message as one line."""
     name = answer.name or f"schema {answer.schema_id} version {answer.schema_version}"
     if answer.fields is None:

@@ -28,12 +28,12 @@ SecondaryOption = Annotated[
 
 
 def wait_at_secondary(
-    admin: "Admin",
+    admin: Admin,
     primary: str,
     metrics: str | None,
     *,
     stop_with_stdin: bool,
-    proof: "AbstractContextManager[Callable[[], ProgramStatus]] | None" = None,
+    proof: AbstractContextManager[Callable[[], ProgramStatus]] | None = None,
 ) -> None:
     """Return once the members of the program's cluster run. A request to stop ends the command.
 

@@ -50,7 +50,7 @@ def end_with_reader() -> None:
     try:
         # The stream's own descriptor is replaced when a write fails.
         descriptor = os.dup(sys.stdout.fileno())
-    except (OSError, io.UnsupportedOperation):
+    except OSError, io.UnsupportedOperation:
         return
     mode = os.fstat(descriptor).st_mode
     if stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode):
@@ -81,7 +81,7 @@ class _Descriptor(io.FileIO):
         super().__init__(descriptor, "wb", closefd=False)
         self._may_be_lost = may_be_lost
 
-    def write(self, data: "ReadableBuffer", /) -> int:
+    def write(self, data: ReadableBuffer, /) -> int:
         """Write some of the data, as raw files do.
 
         Raises:

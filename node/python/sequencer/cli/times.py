@@ -43,7 +43,7 @@ def parse_since(text: str, now: datetime | None = None) -> int:
             date.fromisoformat(text[:10] if "-" in text else "")
             moment = datetime.fromisoformat(text)
         span = moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise typer.BadParameter(
             f"--since {text!r} is no time. Write 15m, 10:15 or 2027-01-31T10:15+01:00."
         ) from None

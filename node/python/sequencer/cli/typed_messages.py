@@ -34,7 +34,7 @@ TypesOption = Annotated[
 ]
 
 
-def load_types(names: list[str] | None) -> "MessageTypes | None":
+def load_types(names: list[str] | None) -> MessageTypes | None:
     """Import the named message classes, or those of the project in the current directory; None without any.
 
     A broken project only causes a warning, so that the log stays readable while its code is edited.
@@ -53,8 +53,8 @@ def load_types(names: list[str] | None) -> "MessageTypes | None":
 
 
 def read_catalogue(
-    options: "ConnectionOptions", disk: Path | None = None, *, stored: bool = False, timeout_s: float = 10.0
-) -> "Catalogue":
+    options: ConnectionOptions, disk: Path | None = None, *, stored: bool = False, timeout_s: float = 10.0
+) -> Catalogue:
     """Return the catalogue in a node's data directory, in the selected stores, or else that of the cluster."""
     if disk is None and not stored:
         return Admin(options.connection()).schemas.catalogue(timeout_s=timeout_s)
@@ -65,12 +65,12 @@ def read_catalogue(
 
 
 def with_catalogue(
-    own: "MessageTypes | None",
-    options: "ConnectionOptions",
+    own: MessageTypes | None,
+    options: ConnectionOptions,
     disk: Path | None = None,
     *,
     stored: bool = False,
-) -> "MessageTypes | None":
+) -> MessageTypes | None:
     """Add the classes of the catalogue to those of the user. Without a catalogue, the log is still readable."""
     try:
         catalogue = read_catalogue(options, disk, stored=stored, timeout_s=_CATALOGUE_WAIT_S)
@@ -83,7 +83,7 @@ def with_catalogue(
     return CatalogueTypes(catalogue, own)
 
 
-def find_message_class(name: str, options: "ConnectionOptions") -> type[msgspec.Struct]:
+def find_message_class(name: str, options: ConnectionOptions) -> type[msgspec.Struct]:
     """Return a class: imported for `module:Class`, and built from the catalogue for a name or a schema id."""
     if ":" in name:
         return load_message_class(name)
@@ -95,7 +95,7 @@ def find_message_class(name: str, options: "ConnectionOptions") -> type[msgspec.
         try:
             catalogue = Admin(options.connection()).schemas._read("inputs")
             catalogue.find(name)
-        except (NotAuthorizedError, FailedError):
+        except NotAuthorizedError, FailedError:
             raise refusal from None
     if (struct := CatalogueTypes(catalogue).classes.get(find_schema(catalogue, name))) is None:
         text = f"This release cannot build {name} from the catalogue."
@@ -104,7 +104,7 @@ def find_message_class(name: str, options: "ConnectionOptions") -> type[msgspec.
     return struct
 
 
-def import_types(names: list[str]) -> "MessageTypes":
+def import_types(names: list[str]) -> MessageTypes:
     """Import modules and single classes."""
     from sequencer.hosting.loading import load_module
     from sequencer.state_machine.message_types import MessageTypes
@@ -114,7 +114,7 @@ def import_types(names: list[str]) -> "MessageTypes":
     return types
 
 
-def machine_types(modules: list[str]) -> "MessageTypes":
+def machine_types(modules: list[str]) -> MessageTypes:
     """Return the message classes in the modules of state machines, and those of the project.
 
     A module that cannot be imported is left out, because the code of one service may be broken while the others run.
@@ -128,7 +128,7 @@ def machine_types(modules: list[str]) -> "MessageTypes":
     return types
 
 
-def _merge(types: "MessageTypes", more: "MessageTypes") -> None:
+def _merge(types: MessageTypes, more: MessageTypes) -> None:
     for struct in more.classes.values():
         types.add(struct)
     types.services |= more.services
@@ -145,7 +145,7 @@ def load_message_class(name: str) -> type[msgspec.Struct]:
     return found
 
 
-def find_schema(catalogue: "Catalogue", name: str) -> int:
+def find_schema(catalogue: Catalogue, name: str) -> int:
     """Return the schema id for an argument that names a message; raise `FailedError` unless exactly one matches."""
     try:
         return catalogue.find(name)

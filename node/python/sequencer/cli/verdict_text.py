@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from sequencer.admin import ServiceHealth
 
 
-def health_lines(health: "ServiceHealth") -> list[str]:
+def health_lines(health: ServiceHealth) -> list[str]:
     """Return the trouble of a service, and below it the remedies for the users of this program."""
     platform = current_platform()
     if platform is None or health.problem is None:

@@ -31,7 +31,7 @@ class BlockingFeed:
         clock: Callable[[], float],
         *,
         at: str = "leader",
-        stores: "Callable[[], ArchivedLog] | None" = None,
+        stores: Callable[[], ArchivedLog] | None = None,
     ) -> None:
         self._client, self._clock = client, clock
         self.errors = ConnectionErrors(addresses)

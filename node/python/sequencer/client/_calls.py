@@ -11,7 +11,7 @@ the result only if the call ends anyway, and the chain has not got past that inp
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -43,7 +43,7 @@ from sequencer.errors import (
 from sequencer.types import Position, QueryAnswer
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
     from sequencer._native import _CallAnswer as CallAnswer
     from sequencer._native import _Link as Link
@@ -53,7 +53,7 @@ NO_CHECK: Final = 0
 _THROUGH_MAX: Final = 31
 """`THROUGH_MAX` of sequencer-client."""
 
-Through: TypeAlias = Sequence[int | str]
+type Through = Sequence[int | str]
 
 
 class Condition:
@@ -73,7 +73,7 @@ class Condition:
         return is_accepted
 
 
-Where: TypeAlias = Condition | None
+type Where = Condition | None
 
 
 class Route:
@@ -94,7 +94,7 @@ class Route:
         self,
         service: int | str,
         kind: type[msgspec.Struct],
-        answer: "TypeForm[Any]",
+        answer: TypeForm[Any],
         is_query: bool,
         early: bool,
         through: Through = (),
@@ -121,7 +121,7 @@ class Route:
     def _accepted(self) -> dict[tuple[int, int], Callable[[bytes], Any]]:
         return answer_decoders(self._answer)
 
-    def read(self, answer: "CallAnswer", where: Where) -> object:
+    def read(self, answer: CallAnswer, where: Where) -> object:
         """Return the result of the call for an output; None if the call waits for another one.
 
         Raises:
@@ -137,7 +137,7 @@ class Route:
             return None
         return QueryAnswer(value, position, 0, 0) if self.is_query else value
 
-    def _read_unusual(self, answer: "CallAnswer") -> object:
+    def _read_unusual(self, answer: CallAnswer) -> object:
         # Import the SDK only here, because it loads slowly and clients without queries do not need it.
         from sequencer.state_machine.notices import Reply, read_notice
         from sequencer.state_machine.query_failures import read_failure
@@ -162,7 +162,7 @@ class Route:
         raise self.unanswered(RejectedError(text, kind="query_failed", facts=facts), position)
 
     # fault: call-ignores-its-notice
-    def read_notice(self, answer: "CallAnswer") -> NotHandledError | None:
+    def read_notice(self, answer: CallAnswer) -> NotHandledError | None:
         """Return the error for a notice of any service; None for another output, also for the notice of a timer."""
         from sequencer.state_machine.notices import Notice, not_handled, read_notice
 
@@ -212,7 +212,7 @@ class Route:
         )
 
     def chain_ended(
-        self, reason: str, timeout_s: float | None, position: Position, newest: "Link | None", behind: int
+        self, reason: str, timeout_s: float | None, position: Position, newest: Link | None, behind: int
     ) -> SequencerError:
         """Return the error for a chain without the answer; the arguments are those of the event `chain_ended`."""
         names = {number: str(service) for number, service in self.names.items()}
@@ -263,7 +263,7 @@ _cached_route: Final[Callable[..., Route]] = lru_cache(maxsize=1024)(Route)
 def route_of(
     service: int | str,
     kind: type[msgspec.Struct],
-    answer: "TypeForm[Any]",
+    answer: TypeForm[Any],
     is_query: bool,
     early: bool,
     through: Through = (),
@@ -283,7 +283,7 @@ def route_of(
         return Route(service, kind, answer, is_query, early, through)
 
 
-Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None, str]"
+type Waiter = tuple[asyncio.Future[Any], Route, Where, float | None, str]
 """The future of a call, its route, its condition, its timeout and its caller."""
 
 
@@ -346,7 +346,7 @@ class Calls:
         if (position := self.cancel(number)) is not None and not future.done():
             future.set_exception(route.halted(service, halt, position))
 
-    def on_answers(self, answers: "list[CallAnswer]") -> None:
+    def on_answers(self, answers: list[CallAnswer]) -> None:
         """Handle the event `calls_answered`."""
         waiting = self.waiting
         for answer in answers:
@@ -370,7 +370,7 @@ class Calls:
             else:
                 self.cancel(answer[0])
 
-    def _note_notice(self, future: "asyncio.Future[Any]", route: Route, answer: "CallAnswer") -> None:
+    def _note_notice(self, future: asyncio.Future[Any], route: Route, answer: CallAnswer) -> None:
         """Keep the notice of another service of a chain. Raise it if no other named one handles the message."""
         if (notice := route.read_notice(answer)) is None:
             return
@@ -402,7 +402,7 @@ class Calls:
             future.set_exception(route.unanswered(error, position))
 
     def on_chain_ended(
-        self, number: int, position: Position, reason: str, newest: "Link | None", behind: int
+        self, number: int, position: Position, reason: str, newest: Link | None, behind: int
     ) -> None:
         """Handle the event `chain_ended`."""
         if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():

@@ -22,7 +22,7 @@ import contextlib
 import math
 import re
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -48,7 +48,7 @@ _DECLARING_S: Final = 1.0
 """Wait for the declaration of a new epoch. A deleted service, or a version in Rust, makes none."""
 _PAUSE_S: Final = 0.05
 
-_Reading: TypeAlias = "msgspec.msgpack.Decoder[Any] | str"
+type _Reading = msgspec.msgpack.Decoder[Any] | str
 """The decoder of a service, or the reason why it has none."""
 
 
@@ -62,7 +62,7 @@ class _Doubts(NamedTuple):
     """
 
     readings: Sequence[tuple[str, _Reading]] = ()
-    dropped: "DroppedValues | None" = None
+    dropped: DroppedValues | None = None
     is_registered: bool = True
 
 
@@ -86,14 +86,14 @@ class ClassCheck:
         """Classes for which the leader was asked. Those of queries are never registered."""
         self._refreshing: asyncio.Task[None] | None = None
 
-    def prepare(self, state: "SessionState", fresh_s: float = _FRESH_S) -> "asyncio.Task[None] | None":
+    def prepare(self, state: SessionState, fresh_s: float = _FRESH_S) -> asyncio.Task[None] | None:
         """Ask the leader in the background, unless that was done recently."""
         if _now_s() - self._asked_s > fresh_s:
             self._asked_s = _now_s()
             self._refreshing = asyncio.create_task(self._refresh_briefly(state))
         return self._refreshing
 
-    def keep_fresh(self, state: "SessionState", *, has_changed: bool) -> None:
+    def keep_fresh(self, state: SessionState, *, has_changed: bool) -> None:
         """Keep the answer fresh enough for `check_at_once`. Call it periodically, and when the catalogue changes."""
         self.prepare(state, -math.inf if has_changed else _GATEWAY_FRESH_S)
 
@@ -106,7 +106,7 @@ class ClassCheck:
         self.passed -= self._asked_for
         self._asked_for.clear()
 
-    def doubt(self, state: "SessionState", kind: type, payload: "Payload") -> bool:
+    def doubt(self, state: SessionState, kind: type, payload: Payload) -> bool:
         """Return whether a message needs `check`."""
         if kind in self.passed:
             return False
@@ -123,7 +123,7 @@ class ClassCheck:
             asyncio.get_running_loop().call_later(_FRESH_S, self.passed.discard, kind)
         return self._problem(kind, payload) is not None
 
-    async def check(self, state: "SessionState", kind: type, payload: "Payload") -> None:
+    async def check(self, state: SessionState, kind: type, payload: Payload) -> None:
         """Raise `RejectedError` if a service would skip a message, or none would get one of its values.
 
         Callers must hold the turn.
@@ -134,19 +134,19 @@ class ClassCheck:
             if (problem := self._problem(kind, payload)) is not None:
                 raise problem.error(RejectedError, kind="invalid_message")
 
-    def check_at_once(self, kind: type[msgspec.Struct], payload: "Payload") -> None:
+    def check_at_once(self, kind: type[msgspec.Struct], payload: Payload) -> None:
         """Raise `RejectedError` if no service would get some value of a message, according to the last answer."""
         if (problem := self._dropped(kind, payload)) is not None:
             raise problem.error(RejectedError, kind="invalid_message")
 
-    def _problem(self, kind: type[msgspec.Struct], payload: "Payload") -> Problem | None:
+    def _problem(self, kind: type[msgspec.Struct], payload: Payload) -> Problem | None:
         for service, reading in self._doubts_of(kind).readings:
             if why := _why_skipped(reading, payload):
                 text = f"{kind.__qualname__} was not sent, because service {service} would skip it: {why}."
                 return Problem("invalid_message", text, {"class": kind.__qualname__}, (_show(kind),))
         return self._dropped(kind, payload)
 
-    def _dropped(self, kind: type[msgspec.Struct], payload: "Payload") -> Problem | None:
+    def _dropped(self, kind: type[msgspec.Struct], payload: Payload) -> Problem | None:
         dropped = self._doubts_of(kind).dropped
         if dropped is None or (field := dropped.find(payload)) is None:
             return None
@@ -157,7 +157,7 @@ class ClassCheck:
         )
         return Problem("value_dropped", text, {"class": kind.__qualname__, "field": field}, steps)
 
-    async def check_handlers(self, state: "SessionState", kind: type, services: Collection[int]) -> None:
+    async def check_handlers(self, state: SessionState, kind: type, services: Collection[int]) -> None:
         """Raise `RejectedError` if a message would take effect only outside these services. As `check`."""
         if not self.is_handled_elsewhere(kind, services):
             return
@@ -184,17 +184,17 @@ class ClassCheck:
         idle = {service_id(name) for name, is_handler in handles.items() if not is_handler}
         return [name for name in handles if handles[name]] if idle.issuperset(services) else []
 
-    async def _ask_again(self, state: "SessionState") -> None:
+    async def _ask_again(self, state: SessionState) -> None:
         """Replace the last answer, while later callers wait. Without a leader, their messages would wait too."""
         state.room.is_delayed = True
         await self._refresh(state)
 
-    async def _refresh_briefly(self, state: "SessionState") -> None:
+    async def _refresh_briefly(self, state: SessionState) -> None:
         with contextlib.suppress(TimeoutError, SequencerError):
             async with asyncio.timeout(_WAIT_S):
                 await self._refresh(state)
 
-    async def _refresh(self, state: "SessionState") -> None:
+    async def _refresh(self, state: SessionState) -> None:
         """Ask until a leader has answered, or has refused for good.
 
         Raises:
@@ -212,7 +212,7 @@ class ClassCheck:
                 self.passed.intersection_update([bytes])
 
     @staticmethod
-    async def _fetch(state: "SessionState") -> list[dict[str, Any]]:
+    async def _fetch(state: SessionState) -> list[dict[str, Any]]:
         pages: list[dict[str, Any]] = []
         while not pages or pages[-1]["next"] is not None:
             answer = await state.command(lookup_request("inputs", str(pages[-1]["next"] if pages else 0)))
@@ -272,7 +272,7 @@ def _show(kind: type[msgspec.Struct]) -> Step:
     )
 
 
-def _why_skipped(reading: _Reading, payload: "Payload") -> str:
+def _why_skipped(reading: _Reading, payload: Payload) -> str:
     if isinstance(reading, str):
         return reading
     try:
@@ -282,7 +282,7 @@ def _why_skipped(reading: _Reading, payload: "Payload") -> str:
     return ""
 
 
-def _with_name(error: str, decoder: "msgspec.msgpack.Decoder[Any]") -> str:
+def _with_name(error: str, decoder: msgspec.msgpack.Decoder[Any]) -> str:
     """Add the name of the field to an error, because `msgspec` gives only the index for a struct that is an array."""
     if (found := re.search(r"`\$\[(\d+)\]", error)) is None:
         return error

@@ -33,7 +33,7 @@ from sequencer.errors import SequencerError, SubscriptionEndedError, Unavailable
 from sequencer.types import FrameKind, Position, QueryAnswer
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
     from sequencer._native import _Event as NativeEvent
 
@@ -86,7 +86,7 @@ class Client:
         self._secret = secret
         self._tls = own_directory() if tls is None else str(tls)
         self._is_connected = False
-        self._open: set[Session | Feed] = set()
+        self._open: dict[Session | Feed, None] = {}  # ordered, so that a seeded test repeats itself
         self._querying: Querying | None = None
         self._classes = ClassCheck()
         self._lookups: Facts | None = None
@@ -142,7 +142,7 @@ class Client:
         troubles = ConnectionErrors(self._addresses)
         found: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-        def on_event(event: "NativeEvent") -> None:
+        def on_event(event: NativeEvent) -> None:
             match event:
                 case ("connected", *_) if not found.done():
                     found.set_result(None)
@@ -212,12 +212,12 @@ class Client:
             native,
             name,
             ConnectionErrors(self._addresses),
-            on_end=self._open.discard,
+            on_end=lambda ended: self._open.pop(ended, None),
             check_service=lambda service: self._queries().check_registered(service),
             classes=self._classes,
             late_replies=self._late_replies,
         )
-        self._open.add(session)
+        self._open[session] = None
         try:
             # Most sessions with a role publish no commands.
             await session.opened(timeout_s, prepares=not group)
@@ -230,7 +230,7 @@ class Client:
         self,
         service: int | str,
         request: msgspec.Struct,
-        answer: "TypeForm[A]",
+        answer: TypeForm[A],
         *,
         at_least: Position | None = None,
         latest: bool | None = None,
@@ -312,7 +312,7 @@ class Client:
         schemas: Collection[int | type[msgspec.Struct]] | None = None,
         at: str | None = None,
         verify: bool = True,
-    ) -> AsyncGenerator[Frame, None]:
+    ) -> AsyncGenerator[Frame]:
         """Read the committed log frame by frame. As `subscribe_batches`.
 
         Args:
@@ -330,12 +330,12 @@ class Client:
 
     async def subscribe_messages(
         self,
-        messages: "TypeForm[A]",
+        messages: TypeForm[A],
         from_position: int | None = 0,
         *,
         live: bool = True,
         at: str | None = None,
-    ) -> AsyncGenerator[Received[A], None]:
+    ) -> AsyncGenerator[Received[A]]:
         """Read the messages and outputs of some classes as objects, with their upcasters. As `subscribe_batches`.
 
         Args:
@@ -360,7 +360,7 @@ class Client:
         schemas: Collection[int | type[msgspec.Struct]] | None = None,
         at: str | None = None,
         verify: bool = True,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         """Read the committed log in batches: in order and without gaps, across node failures.
 
         A slow reader slows down its subscription; the client does not buffer without limit.
@@ -398,10 +398,10 @@ class Client:
         at: str | None = None,
         verify: bool = True,
         schemas: Sequence[int] | None = None,
-        shortcut: "Shortcut | None" = None,
+        shortcut: Shortcut | None = None,
         is_partial: bool = False,
         uses_stores: bool = True,
-    ) -> AsyncGenerator[Batch, None]:
+    ) -> AsyncGenerator[Batch]:
         """As `subscribe_batches`, for the programs of this package: the whole log, if it has the frame `after`."""
         native = self._native()
         subscription = ContinuousSubscription(
@@ -419,15 +419,15 @@ class Client:
             native, subscription, self._environment.executor("stored log", 1), live=live, shortcut=shortcut
         )
         del native, subscription  # so that `close` disconnects, also while this generator is suspended
-        self._open.add(feed)
+        self._open[feed] = None
         try:
             while (batch := await feed.next()) is not None:
                 yield batch
         finally:
             feed.close()
-            self._open.discard(feed)
+            self._open.pop(feed, None)
 
-    async def _read_kept(self, end: int, *, uses_stores: bool) -> AsyncGenerator[Batch, None]:
+    async def _read_kept(self, end: int, *, uses_stores: bool) -> AsyncGenerator[Batch]:
         """Search the log as far as the committed position `end` at least, without the parts that are gone."""
         begin = Position(0)
         while begin < end:

@@ -37,9 +37,9 @@ class Driver:
         self,
         native: NativeClient,
         *,
-        on_event: "Callable[[NativeEvent], None]",
+        on_event: Callable[[NativeEvent], None],
         on_failure: Callable[[SequencerError], None],
-        check: "Callable[[list[NativeEvent]], Iterable[NativeEvent]]" = iter,
+        check: Callable[[list[NativeEvent]], Iterable[NativeEvent]] = iter,
     ) -> None:
         self._native: NativeClient | None = native
         self._on_event = on_event

@@ -242,7 +242,7 @@ class Facts:
             self._link = native, Driver(native, on_event=self._on_event, on_failure=self._disconnect)
         return self._link
 
-    def _on_event(self, event: "NativeEvent") -> None:
+    def _on_event(self, event: NativeEvent) -> None:
         match event:
             case ("answer", tag, answer):
                 self._answer(tag, answer)

@@ -20,7 +20,7 @@ from sequencer.state_machine.replies import answer_in, no_reply
 from sequencer.types import Position
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
     from sequencer._native import _CallAnswer as CallAnswer
     from sequencer.client._session import Session
@@ -36,12 +36,12 @@ class _ReplyRoute(Route):
         # A call gets each output without a schema.
         return {}
 
-    def read(self, answer: "CallAnswer", where: Where) -> object:
+    def read(self, answer: CallAnswer, where: Where) -> object:
         _, position, schema_id, version, payload, _, _, _ = answer
         reply = read_notice(schema_id, version, payload)
         return (reply, position) if isinstance(reply, Reply) and not reply.is_late else None
 
-    def read_notice(self, answer: "CallAnswer") -> None:
+    def read_notice(self, answer: CallAnswer) -> None:
         """A notice speaks of one attempt. Only the reply knows whether an earlier one has taken effect."""
 
     def unanswered(self, error: SequencerError, position: Position | None) -> SequencerError:
@@ -54,7 +54,7 @@ _route_of = lru_cache(maxsize=1024)(_ReplyRoute)
 
 
 async def await_reply(
-    session: "Session", service: int | str, message: msgspec.Struct, timeout_s: float | None
+    session: Session, service: int | str, message: msgspec.Struct, timeout_s: float | None
 ) -> tuple[Reply, Position]:
     """Publish a request, and return its reply and its position. After the timeout, the reply may say `in_progress`.
 
@@ -79,7 +79,7 @@ async def await_reply(
 
 
 async def publish_unless_behind(
-    session: "Session", service: int | str, message: msgspec.Struct, caller: str, timeout_s: float
+    session: Session, service: int | str, message: msgspec.Struct, caller: str, timeout_s: float
 ) -> None:
     """Publish a command whose answer nobody waits for, and shed it like a call with this timeout.
 
@@ -92,10 +92,10 @@ async def publish_unless_behind(
 
 
 async def call_once(
-    session: "Session",
+    session: Session,
     route: Route,
     message: msgspec.Struct,
-    answer: "TypeForm[Any]",
+    answer: TypeForm[Any],
     timeout_s: float | None,
 ) -> object:
     """Do what `Session.call` does for a request with a key."""

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from sequencer._native import decode_inputs
 from sequencer._records._bodies import NO_SERVICE
@@ -26,7 +26,7 @@ _SEEN_MAX: Final = 4096
 _LINGER_S: Final = 5.0
 """Time without a waiting call after which the subscription ends."""
 
-_Key: TypeAlias = tuple[int, str, str]
+type _Key = tuple[int, str, str]
 
 
 class LateReplies:
@@ -36,14 +36,14 @@ class LateReplies:
         follow: Reads the log from a position on.
     """
 
-    def __init__(self, follow: Callable[[Position], AsyncGenerator[Batch, None]]) -> None:
+    def __init__(self, follow: Callable[[Position], AsyncGenerator[Batch]]) -> None:
         self._follow = follow
         self._reading: asyncio.Task[None] | None = None
         self._first = 0
         self._seen: OrderedDict[_Key, tuple[int, Reply]] = OrderedDict()
         self._waiting: dict[_Key, dict[asyncio.Future[Reply], Position]] = {}
 
-    async def wait(self, service: int, pending: "Reply", position: Position) -> "Reply":
+    async def wait(self, service: int, pending: Reply, position: Position) -> Reply:
         """Return the reply that ends a request, which was in progress at a position.
 
         Raises:

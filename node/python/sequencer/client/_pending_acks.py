@@ -72,7 +72,7 @@ class Pending:
         """Number of the oldest message that is not acknowledged."""
         return self._next
 
-    def expect(self, number: int, future: "asyncio.Future[Position]") -> None:
+    def expect(self, number: int, future: asyncio.Future[Position]) -> None:
         """Register a caller that waits for one message."""
         self._append(number, number, future)
 
@@ -88,7 +88,7 @@ class Pending:
         flow.waiting += count
         self._append(first, first + count - 1, flow)
 
-    def _append(self, first: int, last: int, target: "asyncio.Future[Position] | Flow | None") -> None:
+    def _append(self, first: int, last: int, target: asyncio.Future[Position] | Flow | None) -> None:
         # Direct calls of the blocking client use numbers while the queue is empty.
         if not self._queue:
             self._next = first

@@ -22,8 +22,8 @@ class Positions(Sequence[Position]):
     @overload
     def __getitem__(self, index: int) -> Position: ...
     @overload
-    def __getitem__(self, index: slice) -> "Positions": ...
-    def __getitem__(self, index: int | slice) -> "Position | Positions":
+    def __getitem__(self, index: slice) -> Positions: ...
+    def __getitem__(self, index: int | slice) -> Position | Positions:
         if isinstance(index, int):
             return Position(self._values[index])
         part = Positions()

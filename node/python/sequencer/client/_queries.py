@@ -140,7 +140,7 @@ class Querying:
         """Disconnect. Waiting callers get a `SessionClosedError`."""
         self._fail(SessionClosedError("The client is closed."))
 
-    def _on_event(self, event: "NativeEvent") -> None:
+    def _on_event(self, event: NativeEvent) -> None:
         match event:
             case ("query_answered", tag, position, version, replica, schema_id, schema_version, payload):
                 future = self._waiting.pop(tag, None)
@@ -166,7 +166,7 @@ class Querying:
         if future is not None and not future.done():
             future.set_exception(error)
 
-    def _late(self, why: "Why | None") -> TimedOutError:
+    def _late(self, why: Why | None) -> TimedOutError:
         if why is None:
             text = f"The query timed out: {self._troubles.describe()}."
             return TimedOutError(text, retry_after_s=1.0, kind=_TIMED_OUT)
@@ -187,7 +187,7 @@ class Querying:
         self._on_end()
 
 
-def _error_of(why: "Why") -> SequencerError:
+def _error_of(why: Why) -> SequencerError:
     kind, message, _, _ = why
     if kind == _TIMED_OUT:
         return TimedOutError(f"{message} ({kind})", retry_after_s=1.0, kind=kind)

@@ -21,7 +21,7 @@ class Restore(NamedTuple):
     """Time of the record, in nanoseconds since the Unix epoch."""
 
     @staticmethod
-    def from_frame(frame: Frame) -> "Restore | None":
+    def from_frame(frame: Frame) -> Restore | None:
         """Return the restore that a frame records; None for any other frame."""
         is_record = frame.kind == FrameKind.CLUSTER_VERSION
         return restore_in(frame.at, frame.payload, frame.timestamp_ns) if is_record else None

@@ -60,8 +60,8 @@ class ServiceCheck:
         return self._state.room.is_delayed and self._state.room.queued < _DELAYED_MAX
 
     def publish_delayed(
-        self, schema_id: int, version: int, payload: "Payload", cause: int | None, kind: type = bytes
-    ) -> "asyncio.Future[Position]":
+        self, schema_id: int, version: int, payload: Payload, cause: int | None, kind: type = bytes
+    ) -> asyncio.Future[Position]:
         """Publish behind a call that is checking its service, and after a check of the message's class.
 
         Cancelling the result does not withdraw the message.

@@ -31,7 +31,7 @@ from sequencer.errors import (
 from sequencer.types import Position, QueryAnswer
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
     from sequencer._native import _Payload as Payload
 
@@ -40,7 +40,6 @@ _CHUNK_MESSAGES = 512
 
 ASK_TIMEOUT_S = 10.0
 
-T = TypeVar("T")
 A = TypeVar("A", bound=msgspec.Struct)
 
 
@@ -61,7 +60,7 @@ class Session:
         name: str,
         troubles: ConnectionErrors,
         *,
-        on_end: "Callable[[Session], None]",
+        on_end: Callable[[Session], None],
         read: object = None,
         check_service: Callable[[int], Awaitable[None]] | None = None,
         classes: ClassCheck | None = None,
@@ -118,7 +117,7 @@ class Session:
 
     async def publish(
         self,
-        payload: "Payload | msgspec.Struct",
+        payload: Payload | msgspec.Struct,
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
@@ -158,8 +157,8 @@ class Session:
         return await future
 
     async def _send(
-        self, schema_id: int, version: int, payload: "Payload", cause: int | None
-    ) -> "asyncio.Future[Position]":
+        self, schema_id: int, version: int, payload: Payload, cause: int | None
+    ) -> asyncio.Future[Position]:
         """Publish as soon as the window has room. Callers must hold the turn."""
         number = await self._standing.with_room(
             lambda native: native.publish(
@@ -170,12 +169,12 @@ class Session:
 
     def publish_nowait(
         self,
-        payload: "Payload | msgspec.Struct",
+        payload: Payload | msgspec.Struct,
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
         cause: int | None = None,
-    ) -> "asyncio.Future[Position]":
+    ) -> asyncio.Future[Position]:
         """Publish a message without waiting. The returned future has the results of `publish`.
 
         Raises:
@@ -203,7 +202,7 @@ class Session:
 
     async def publish_many(
         self,
-        payloads: "Iterable[Payload | msgspec.Struct]",
+        payloads: Iterable[Payload | msgspec.Struct],
         *,
         into: Positions | None = None,
         schema_id: int = 0,
@@ -243,7 +242,7 @@ class Session:
 
     async def publish_part(
         self,
-        payloads: "Sequence[Payload | msgspec.Struct]",
+        payloads: Sequence[Payload | msgspec.Struct],
         flow: Flow,
         *,
         schema_id: int,
@@ -267,7 +266,7 @@ class Session:
                 await self._publish_run(schema, version, run[start:] if start else run, flow, cause)
 
     async def _publish_run(
-        self, schema_id: int, version: int, payloads: "Sequence[Payload]", flow: Flow, cause: int | None
+        self, schema_id: int, version: int, payloads: Sequence[Payload], flow: Flow, cause: int | None
     ) -> None:
         start = 0
 
@@ -290,7 +289,7 @@ class Session:
         self,
         service: int | str,
         message: msgspec.Struct,
-        answer: "TypeForm[A]",
+        answer: TypeForm[A],
         *,
         through: Through = (),
         where: Callable[[A], bool] | None = None,
@@ -356,7 +355,7 @@ class Session:
 
     async def _call_in_turn(
         self, route: Route, payload: bytes, where: Where, timeout_s: float | None, caller: str = ""
-    ) -> "tuple[int, asyncio.Future[Any]]":
+    ) -> tuple[int, asyncio.Future[Any]]:
         """Start a call behind earlier callers, after the check of its service, as soon as the window has room."""
         state, loop = self._standing, asyncio.get_running_loop()
 
@@ -381,7 +380,7 @@ class Session:
     async def query(
         self,
         service: int,
-        payload: "Payload",
+        payload: Payload,
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
@@ -406,7 +405,7 @@ class Session:
         self,
         service: int | str,
         request: msgspec.Struct,
-        answer: "TypeForm[A]",
+        answer: TypeForm[A],
         *,
         timeout_s: float | None = ASK_TIMEOUT_S,
     ) -> QueryAnswer[A]:
@@ -497,7 +496,7 @@ class Session:
         await self._standing.opened(timeout_s, prepares=prepares)
 
 
-def chunks(items: Iterable[T], count: int) -> Iterator[list[T]]:
+def chunks[T](items: Iterable[T], count: int) -> Iterator[list[T]]:
     """Split a stream into lists of `count` items; the last one may be shorter."""
     iterator = iter(items)
     while chunk := list(islice(iterator, count)):

@@ -154,7 +154,7 @@ class SessionState:
             except WindowFullError:
                 await self.room.wait()
 
-    def expect(self, number: int) -> "asyncio.Future[Position]":
+    def expect(self, number: int) -> asyncio.Future[Position]:
         """Return a future for the acknowledgement of a message that was just published."""
         future: asyncio.Future[Position] = self._loop.create_future()
         self.pending.expect(number, future)
@@ -168,7 +168,7 @@ class SessionState:
 
     def call_at_once(
         self, route: Route, payload: bytes, where: Where, timeout_s: float | None, caller: str = ""
-    ) -> "tuple[int, asyncio.Future[Any]] | None":
+    ) -> tuple[int, asyncio.Future[Any]] | None:
         """Publish the message of a call, and return its number and its future; None if the call needs its turn.
 
         Raises:
@@ -196,7 +196,7 @@ class SessionState:
 
     def expect_answer(
         self, number: int, route: Route, where: Where, timeout_s: float | None, caller: str = ""
-    ) -> "asyncio.Future[Any]":
+    ) -> asyncio.Future[Any]:
         """Return a future for the result of a call that was just published."""
         future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
         self.calls.waiting[number] = future, route, where, timeout_s, caller
@@ -296,7 +296,7 @@ class SessionState:
         self.room.tell()
         self._on_end()
 
-    def _on_event(self, event: "NativeEvent") -> None:
+    def _on_event(self, event: NativeEvent) -> None:
         match event:
             case ("admitted", first, _, positions):
                 for backlog in self.calls.backlogs.values():
@@ -376,7 +376,7 @@ class SessionState:
                 lambda: SessionLostError(text, session=session, first=first, count=count, kind=kind)
             )
 
-    def _refuse(self, count: int, why: "Why") -> None:
+    def _refuse(self, count: int, why: Why) -> None:
         refusal = refusal_error(why)
         if why[0] == "unknown_schema":
             self.classes.on_unknown_schema()
@@ -396,7 +396,7 @@ class SessionState:
         self.calls.refuse(self.pending.first, count, error)
         self.pending.give_up(count, error)
 
-    def _refuse_closing(self, why: "Why") -> None:
+    def _refuse_closing(self, why: Why) -> None:
         if not self._closed.done():
             self._closed.set_exception(refusal_error(why))
         self._closed = self._loop.create_future()

@@ -11,7 +11,7 @@ halted replica before it hears of a healthy one, and other services may still co
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -24,8 +24,8 @@ _LOOK_EVERY_S: Final = 0.2
 _AFTER_REFUSAL_S: Final = 10.0
 """Pause after a leader of an earlier release has refused the lookup."""
 
-Command: TypeAlias = Callable[[bytes], Awaitable[bytes | None]]
-_Block: TypeAlias = tuple[int, Position, Position]
+type Command = Callable[[bytes], Awaitable[bytes | None]]
+type _Block = tuple[int, Position, Position]
 """The halted service, the position of its halt, and the front of the call."""
 
 

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
 from concurrent.futures import Executor
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from sequencer._native import Client as NativeClient
 from sequencer.client._batch import Batch, select_schemas
@@ -16,9 +16,7 @@ from sequencer.types import Position
 if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
 
-Shortcut: TypeAlias = (
-    "Callable[[ContinuousSubscription], Callable[[list[NativeEvent]], Iterable[NativeEvent]]]"
-)
+type Shortcut = Callable[[ContinuousSubscription], Callable[[list[NativeEvent]], Iterable[NativeEvent]]]
 """Returns a replacement for the `check` of a subscription, which may process batches without the queue."""
 
 _QUEUED_BYTES_MAX = 4 << 20
@@ -45,7 +43,7 @@ class Feed:
         worker: Executor,
         *,
         live: bool,
-        shortcut: "Shortcut | None" = None,
+        shortcut: Shortcut | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._subscription = subscription
@@ -111,7 +109,7 @@ class Feed:
             del self._subscription
             self._tell()
 
-    def _on_event(self, event: "NativeEvent") -> None:
+    def _on_event(self, event: NativeEvent) -> None:
         if self._is_over or self._end is not None:
             return
         match event:

@@ -1,7 +1,7 @@
 """Messages of a typed subscription."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 import msgspec
 
@@ -9,12 +9,10 @@ from sequencer.client._batch import Batch
 from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
-
-M_co = TypeVar("M_co", bound=msgspec.Struct, covariant=True)
+    from typing import TypeForm
 
 
-class Received(msgspec.Struct, Generic[M_co], frozen=True):
+class Received[M_co: msgspec.Struct](msgspec.Struct, frozen=True):
     """Message or output of the log, decoded and converted to the current version of its class."""
 
     value: M_co
@@ -29,14 +27,14 @@ class Received(msgspec.Struct, Generic[M_co], frozen=True):
     """Position of the frame that it answers; 0 for none."""
 
 
-class Receiver(Generic[M_co]):
+class Receiver[M_co: msgspec.Struct]:
     """Decodes the batches of a subscription to one message class, or to a union of classes.
 
     Raises:
         MisuseError: A class is not a message.
     """
 
-    def __init__(self, messages: "TypeForm[M_co]") -> None:
+    def __init__(self, messages: TypeForm[M_co]) -> None:
         # Import the SDK only here, because it loads slowly.
         from sequencer.state_machine.decoders import Decoders
         from sequencer.state_machine.messages import classes_in

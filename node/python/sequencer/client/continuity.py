@@ -66,7 +66,7 @@ class ContinuousSubscription:
         schemas: Sequence[int] | None = None,
         is_partial: bool = False,
         outlasts_refusals: bool = False,
-        stores: "Callable[[], ArchivedLog] | None" = None,
+        stores: Callable[[], ArchivedLog] | None = None,
     ) -> None:
         self._native = native
         self.errors = errors
@@ -114,7 +114,7 @@ class ContinuousSubscription:
         self.advance(frames, at)
         self._is_newest_proved = False
 
-    def check(self, events: "Iterable[NativeEvent]") -> "Iterator[NativeEvent]":
+    def check(self, events: Iterable[NativeEvent]) -> Iterator[NativeEvent]:
         """Yield the events of one poll, without repeated frames, and without those of a replaced subscription.
 
         Whatever ends the subscription arrives as `subscription_ended`; `error` turns that event into an exception.
@@ -257,7 +257,7 @@ class ContinuousSubscription:
         if self._is_open and not is_asked and (self._newest[0] or self._after):
             self._begin()
 
-    def _compare(self, at: Position, term: Term, commit: Position, frames: bytes) -> "Iterator[NativeEvent]":
+    def _compare(self, at: Position, term: Term, commit: Position, frames: bytes) -> Iterator[NativeEvent]:
         anchor, found = self._unproved[0], anchor_at(frames, at, at)
         if self.follows_end:
             if at + len(frames) > anchor.at:
@@ -284,7 +284,7 @@ class ContinuousSubscription:
         known, at = self._newest
         return anchor == self.newest and not frames.startswith(known[anchor.at - at :])
 
-    def _on_ended(self, event: "NativeEvent", reason: str, position: Position) -> "Iterator[NativeEvent]":
+    def _on_ended(self, event: NativeEvent, reason: str, position: Position) -> Iterator[NativeEvent]:
         if not self._unproved or reason not in ("trimmed", "no_such_position"):
             self._is_open = self._is_newest_proved = self.is_confirmed = False
             yield event
@@ -301,17 +301,17 @@ class ContinuousSubscription:
         del self._unproved[0]
         self._ask()
 
-    def _end(self, reason: str, position: Position) -> "NativeEvent":
+    def _end(self, reason: str, position: Position) -> NativeEvent:
         self.unsubscribe()
         return "subscription_ended", reason, position
 
 
 def stored_log(
     urls: Sequence[str], cluster: str, environment: Environment
-) -> "Callable[[], ArchivedLog] | None":
+) -> Callable[[], ArchivedLog] | None:
     """Return the argument `stores` of a subscription for some URLs."""
 
-    def open_stores() -> "ArchivedLog":
+    def open_stores() -> ArchivedLog:
         from sequencer.backup import ArchivedLog, LogArchive
         from sequencer.backup._store_race import silent_last
         from sequencer.object_store import ObjectStore

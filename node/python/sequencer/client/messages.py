@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cache, partial
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -14,12 +14,11 @@ from sequencer.errors import RejectedError, SequencerError
 from sequencer.types import service_id, with_service_name
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
     from sequencer._native import _Payload as Payload
     from sequencer.state_machine import Schema
 
-S = TypeVar("S", bound=msgspec.Struct)
 
 DECODING_ERRORS: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """Errors of `msgspec` for an invalid payload: it does not wrap all of them."""
@@ -38,8 +37,8 @@ def encode_message(message: msgspec.Struct) -> tuple[int, int, bytes]:
 
 
 def encode_payload(
-    payload: "Payload | msgspec.Struct", schema_id: int, version: int | None
-) -> "tuple[int, int, Payload]":
+    payload: Payload | msgspec.Struct, schema_id: int, version: int | None
+) -> tuple[int, int, Payload]:
     """Return schema id, schema version and bytes of a message, or of a payload with the given schema.
 
     Raises:
@@ -60,7 +59,7 @@ def encode_payload(
 
 def encode_runs(
     payloads: Sequence[Any], schema_id: int, version: int | None
-) -> "Iterator[tuple[int, int, Sequence[Payload]]]":
+) -> Iterator[tuple[int, int, Sequence[Payload]]]:
     """Encode like `encode_payload`, in runs of consecutive messages with the same schema.
 
     All messages in front of an invalid one are returned before the error is raised.
@@ -116,7 +115,7 @@ def _name_version(number: str) -> str:
     return str(code) if code == runner else f"{runner}, which runs version {code},"
 
 
-def schema_filter(schemas: "Collection[int | type[msgspec.Struct]]") -> list[int]:
+def schema_filter(schemas: Collection[int | type[msgspec.Struct]]) -> list[int]:
     """Return the ids of the schemas that a subscription selects, given as ids or as message classes.
 
     Raises:
@@ -152,7 +151,7 @@ def version_of(schema_id: int, version: int | None) -> int:
     return version
 
 
-def decode_message(struct: type[S], schema_id: int, version: int, payload: bytes) -> S:
+def decode_message[S: msgspec.Struct](struct: type[S], schema_id: int, version: int, payload: bytes) -> S:
     """Decode a message of a class, in any version that the class can convert.
 
     Raises:
@@ -186,7 +185,7 @@ def decode_message(struct: type[S], schema_id: int, version: int, payload: bytes
     )
 
 
-def answer_classes(answer: "TypeForm[S]") -> dict[int, type[S]]:
+def answer_classes[S: msgspec.Struct](answer: TypeForm[S]) -> dict[int, type[S]]:
     """Return the accepted message classes by schema id: one class, or those of a union such as `Has | NotFound`.
 
     Raises:
@@ -198,13 +197,13 @@ def answer_classes(answer: "TypeForm[S]") -> dict[int, type[S]]:
     return message_classes(answer)
 
 
-def decode_answer(answer: "TypeForm[S]", schema_id: int, version: int, payload: bytes) -> S:
+def decode_answer[S: msgspec.Struct](answer: TypeForm[S], schema_id: int, version: int, payload: bytes) -> S:
     """Decode an answer like `decode_message`, for a class or a union of classes."""
     classes = answer_classes(answer)
     return decode_message(classes.get(schema_id) or next(iter(classes.values())), schema_id, version, payload)
 
 
-def answer_decoders(answer: "TypeForm[S]") -> dict[tuple[int, int], Callable[[bytes], S]]:
+def answer_decoders[S: msgspec.Struct](answer: TypeForm[S]) -> dict[tuple[int, int], Callable[[bytes], S]]:
     """Return the decoders of the accepted classes, by schema id and current version."""
     classes = answer_classes(answer).items()
     return {(schema_id, _schema_of(one).version): _decoder(one).decode for schema_id, one in classes}
@@ -227,7 +226,7 @@ def encoding_of(struct: type[msgspec.Struct]) -> tuple[int, int, Callable[[msgsp
 
 
 @cache
-def _schema_of(struct: type[msgspec.Struct]) -> "Schema":
+def _schema_of(struct: type[msgspec.Struct]) -> Schema:
     from sequencer.state_machine import schema_of
 
     return schema_of(struct, struct.__qualname__)

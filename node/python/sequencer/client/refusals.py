@@ -95,7 +95,7 @@ def no_frame_at(position: Position) -> SubscriptionEndedError:
     return problem.error(SubscriptionEndedError, reason="no_such_position", position=position)
 
 
-def refusal_error(why: "Why") -> SequencerError:
+def refusal_error(why: Why) -> SequencerError:
     """Return the exception for a refusal of the cluster."""
     kind, message, is_retryable, facts_json = why
     facts: dict[str, Any] = msgspec.json.decode(facts_json, type=dict[str, Any])

@@ -222,7 +222,7 @@ def _time_s(date: str) -> float:
     try:
         parts = parsedate_tz(date)
         return 0.0 if parts is None else float(mktime_tz(parts))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 
@@ -242,7 +242,7 @@ def _checked(headers: Mapping[str, str]) -> dict[str, str]:
 def _key_of(secret: str) -> bytes:
     try:
         key = base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         key = b""
     if len(key) < _SECRET_BYTES_MIN:
         raise ConfigError(

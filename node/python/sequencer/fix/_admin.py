@@ -196,7 +196,7 @@ def _tuple(names: Sequence[str] | None) -> tuple[str, ...] | None:
     return None if names is None else tuple(names)
 
 
-async def _ask(asker: Asker, request: Request, expected: type[T]) -> tuple[T, str]:
+async def _ask[T](asker: Asker, request: Request, expected: type[T]) -> tuple[T, str]:
     """Return the reply, and the name of the gateway."""
     reply = await asker.ask(msgspec.msgpack.encode(request))
     value: object = msgspec.msgpack.decode(reply.data, type=Reply)

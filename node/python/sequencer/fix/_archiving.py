@@ -24,7 +24,7 @@ _FINISH_S: Final = 5.0
 class Archiving:
     """Copies to one store, so that a store that is down delays no other."""
 
-    def __init__(self, acceptor: "Acceptor", archive: Archive) -> None:
+    def __init__(self, acceptor: Acceptor, archive: Archive) -> None:
         self._acceptor, self._archive = acceptor, archive
         self._executor = SYSTEM.executor("fix-archive", 1)
         self._what = f"copy of FIX messages in {archive.store.location}"

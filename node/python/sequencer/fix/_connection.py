@@ -68,7 +68,7 @@ class Connection(asyncio.Protocol):
 
     def __init__(
         self,
-        acceptor: "Acceptor",
+        acceptor: Acceptor,
         transport: asyncio.Transport,
         address: str,
         party: Party,

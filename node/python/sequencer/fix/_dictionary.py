@@ -101,7 +101,7 @@ def _read(path: Path) -> str:
     declared = _DECLARED_ENCODING.match(data)
     try:
         text = data.decode(marked_encoding(data) or (declared[1].decode() if declared else "utf-8"))
-    except (UnicodeError, LookupError):
+    except UnicodeError, LookupError:
         # Such bytes stand in comments and descriptions, which are not read.
         text = data.decode("latin-1")
     # The same file with other line ends must have the same digest.

@@ -52,7 +52,7 @@ class Duties:
         ignored: Why the terms of the file do not enter the log, by name. Only the active gateway knows that.
     """
 
-    def __init__(self, acceptor: "Acceptor") -> None:
+    def __init__(self, acceptor: Acceptor) -> None:
         self._acceptor = acceptor
         self._unagreed: dict[str, Party] = {}
         self.ignored: dict[str, str] = {}

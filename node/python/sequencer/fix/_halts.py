@@ -31,7 +31,7 @@ class Halts:
         has_orders: Set by a connection for each order. Its service may have started since the last question.
     """
 
-    def __init__(self, acceptor: "Acceptor") -> None:
+    def __init__(self, acceptor: Acceptor) -> None:
         self._acceptor = acceptor
         self.blocked: frozenset[tuple[int, int]] = frozenset()
         self._answerers: dict[tuple[int, int], frozenset[int]] = {}

@@ -31,7 +31,7 @@ class Handshake(asyncio.Protocol):
 
     transport: asyncio.Transport
 
-    def __init__(self, acceptor: "Acceptor") -> None:
+    def __init__(self, acceptor: Acceptor) -> None:
         self._acceptor = acceptor
         self._began_ns = acceptor.clocks()[1]
         self._securing: asyncio.Task[None] | None = None

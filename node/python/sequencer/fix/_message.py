@@ -79,11 +79,11 @@ class FixMessage(dict[str | int, Any]):
         self.type = type
         self.update(fields)
 
-    def copy(self) -> "FixMessage":
+    def copy(self) -> FixMessage:
         """Return a message of the same type with the same fields."""
         return self | {}
 
-    def __or__(self, fields: dict[Any, Any]) -> "FixMessage":  # type: ignore[override]  # keys stay names or tags
+    def __or__(self, fields: dict[Any, Any]) -> FixMessage:  # type: ignore[override]  # keys stay names or tags
         """Return a copy with further or other fields."""
         message = FixMessage(self.type)
         message.update(self)

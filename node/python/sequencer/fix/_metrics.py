@@ -5,7 +5,7 @@ The path of an order counts nothing: the numbers of a session are its counters.
 
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.samples import Sample
@@ -17,7 +17,6 @@ from sequencer.fix._status import is_open
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor
 
-T = TypeVar("T")
 _SAMPLES_PER_STEP: Final = 32
 _PAUSE_S: Final = 0.0002
 _RARE: Final = " A series begins with its first event."
@@ -129,7 +128,7 @@ def events_in(step: Step) -> Iterator[str]:
 
 
 def read_values(
-    acceptor: "Acceptor", unsent: Mapping[str, int], *, has_config_trouble: bool, reloads: int
+    acceptor: Acceptor, unsent: Mapping[str, int], *, has_config_trouble: bool, reloads: int
 ) -> Iterator[Value]:
     """Yield the current values. Each dictionary is copied in one step, which no other thread can interrupt."""
     setup, sessions, wall_ns = acceptor.setup, acceptor.state.sessions.copy(), acceptor.clocks()[0]
@@ -172,7 +171,7 @@ class _Samples(list[Sample]):
         return _with_pauses(super().__iter__())
 
 
-def _with_pauses(items: Iterable[T]) -> Iterator[T]:
+def _with_pauses[T](items: Iterable[T]) -> Iterator[T]:
     for count, item in enumerate(items, 1):
         if not count % _SAMPLES_PER_STEP:
             time.sleep(_PAUSE_S)

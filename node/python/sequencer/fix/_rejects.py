@@ -84,7 +84,7 @@ class _Evidence:
 class Rejects:
     """See the module's description."""
 
-    def __init__(self, acceptor: "Acceptor") -> None:
+    def __init__(self, acceptor: Acceptor) -> None:
         self._acceptor, self._facts = acceptor, acceptor.state.facts
         self._found: dict[Position, _Order | None] = {}
         """The order that each notice rejects, by the position of the notice; None if it rejects none."""
@@ -246,7 +246,7 @@ class Rejects:
                 return command
         return max((one for one in known if one < command), default=Position(0))
 
-    async def _read(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+    async def _read(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage]:
         count = 0
         async with contextlib.aclosing(self._acceptor.link.read_log(begin, end)) as messages:
             async for message in messages:

@@ -47,7 +47,7 @@ class Schedule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             raise ValueError("days must list at least one day, and belongs only to a daily period")
         try:
             ZoneInfo(self.zone)
-        except (ZoneInfoNotFoundError, ValueError, OSError):
+        except ZoneInfoNotFoundError, ValueError, OSError:
             raise ValueError(
                 f"the time zone {self.zone!r} is unknown; use a name such as Europe/London, or install tzdata"
             ) from None

@@ -87,7 +87,7 @@ class Setup:
         translators: Mapping[int, Translator],
         stamps: Stamps,
         now_ns: int,
-        before: "Setup | None" = None,
+        before: Setup | None = None,
     ) -> None:
         self.config, self._path, self._translators, self._stamps = config, path, translators, stamps
         self._now_ns = now_ns

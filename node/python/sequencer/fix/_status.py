@@ -115,7 +115,7 @@ def is_open(session: SessionState, wall_ns: int) -> bool:
     return (schedule := session.terms.schedule) is None or schedule.is_open(wall_ns)
 
 
-def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
+def status_of(acceptor: Acceptor, session: SessionState) -> SessionStatus:
     """Describe a session."""
     name, terms = session.name, session.terms
     connection, files = acceptor.connections.get(name), acceptor.store.days[name]

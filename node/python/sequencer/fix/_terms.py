@@ -37,12 +37,12 @@ class Identity(NamedTuple):
     sub_ids: tuple[str, str]
     """SenderSubID and TargetSubID. A session with an empty one takes any."""
 
-    def takes(self, logon: "Identity") -> bool:
+    def takes(self, logon: Identity) -> bool:
         """Return whether a Logon belongs to this session."""
         pairs = zip(self.sub_ids, logon.sub_ids, strict=True)
         return self.ids == logon.ids and all(own in ("", sent) for own, sent in pairs)
 
-    def overlaps(self, other: "Identity") -> bool:
+    def overlaps(self, other: Identity) -> bool:
         """Return whether one Logon could belong to both sessions."""
         return self.ids == other.ids and all(
             "" in pair or pair[0] == pair[1] for pair in zip(self.sub_ids, other.sub_ids, strict=True)
@@ -86,7 +86,7 @@ class Terms(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """With which versions of the mapping, and for whom, its reports are computed."""
         return self.dialect.originals if self.dialect.copies else ((self.mapping, self.counterparty),)
 
-    def copying(self, others: Iterable["Terms"]) -> "Terms":
+    def copying(self, others: Iterable[Terms]) -> Terms:
         """Return the terms of a drop copy with those of its originals. It keeps its version of FIX, and its options."""
         own = self.counterparty
         originals = tuple(

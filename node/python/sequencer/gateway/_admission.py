@@ -50,7 +50,7 @@ class Admission:
         *,
         canary: GatewayCanary,
         client: Client,
-        spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
         step_back: Callable[[], None],
     ) -> None:
         self._settings, self._role, self._member, self._canary = settings, role, member, canary

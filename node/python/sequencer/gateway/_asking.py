@@ -111,7 +111,7 @@ class Asker:
         session = self._session or await self._open(0)
         try:
             position = await session.publish(encode_exchange(Survey(self._token, kind)))
-        except (RetryableError, SessionClosedError):
+        except RetryableError, SessionClosedError:
             await self._close_session()
             await asyncio.sleep(_PAUSE_S)
             return

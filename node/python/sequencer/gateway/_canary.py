@@ -81,7 +81,7 @@ class GatewayCanary:
         member: Member,
         *,
         messages: Callable[[], int],
-        spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
         clock: Callable[[], float],
     ) -> None:
         self._settings = settings

@@ -117,7 +117,7 @@ class Routes:
 def _checksum(value: object) -> int:
     try:
         return zlib.crc32(_encode_content(value))
-    except (TypeError, ValueError, OverflowError, msgspec.MsgspecError):
+    except TypeError, ValueError, OverflowError, msgspec.MsgspecError:
         # The question of a canary must not end the active gateway.
         return zlib.crc32(repr(value).encode(errors="replace"))
 
@@ -182,7 +182,7 @@ class _Span(NamedTuple):
             else self._first & 15
         )
 
-    def entries(self) -> Iterator[tuple[object, "_Span"]]:
+    def entries(self) -> Iterator[tuple[object, _Span]]:
         """Yield key and value of each entry; an array has None for keys.
 
         Raises:
@@ -230,7 +230,7 @@ def state_digest(state: bytes) -> int:
     return parts["state"]
 
 
-def _add_parts(parts: dict[str, int], name: str, value: _Span, depth: int) -> Generator[int, None, None]:
+def _add_parts(parts: dict[str, int], name: str, value: _Span, depth: int) -> Generator[int]:
     if depth and value.is_map and 0 < value.size <= _NAMED_MAX:
         with contextlib.suppress(*_UNREADABLE):
             fields = list(value.entries())

@@ -66,7 +66,7 @@ class Link(Protocol):
     """Interface of a gateway to the log and its group. Use it only in the thread of the event loop."""
 
     @property
-    def _services(self) -> "Services":
+    def _services(self) -> Services:
         """Answers of the leader about services, for the protocols of this package."""
 
     @property
@@ -120,9 +120,7 @@ class Link(Protocol):
         Its address may be unknown.
         """
 
-    def publish(
-        self, message: msgspec.Struct, *, cause: Position | None = None
-    ) -> "asyncio.Future[Position]":
+    def publish(self, message: msgspec.Struct, *, cause: Position | None = None) -> asyncio.Future[Position]:
         """Publish a message under the role. The returned future has the results of `Session.publish`.
 
         A `RetryableError` or `RejectedError` means that the message is not in the log. Only after a
@@ -151,7 +149,7 @@ class Link(Protocol):
             OSError: The port is in use, or the host has no such address.
         """
 
-    def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+    def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage]:
         """Read a part of the log again, for example to resend messages that a client has missed.
 
         The result ends before the first message that `on_log_message` has not received yet. Close the generator, or
@@ -180,7 +178,7 @@ class Link(Protocol):
             content: What else must stay the same: bytes, text, or a value that msgspec can encode.
         """
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a coroutine as a background task.
 
         If it fails, the gateway stops with its error. The task is cancelled when the gateway stops.
@@ -235,7 +233,7 @@ class Gateway:
     _uncompared: ClassVar[tuple[str, ...]] = ()
     """Fields of the snapshot that a canary does not compare, because gateways of earlier releases lack them."""
 
-    _stores: "Sequence[tuple[ObjectStore, str, int]]" = ()
+    _stores: Sequence[tuple[ObjectStore, str, int]] = ()
     """Each store of the gateway, with its cluster and the id of its group; set before `on_start`."""
 
     link: Link
@@ -329,7 +327,7 @@ class Gateway:
         """
         return ""
 
-    def metrics(self) -> "Iterable[Metric]":
+    def metrics(self) -> Iterable[Metric]:
         """Return metrics of the protocol. Called in another thread."""
         return ()
 

@@ -107,7 +107,7 @@ class GatewayHost:
         self._hours = Hours()
         self._is_live = False
         self._turned_s = now_s()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[asyncio.Task[None], None] = {}
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._client = client or Client(
             settings.addresses,
@@ -231,9 +231,7 @@ class GatewayHost:
         """Seconds since the event loop last ran. May be read in any thread."""
         return now_s() - self._turned_s
 
-    def publish(
-        self, message: msgspec.Struct, *, cause: Position | None = None
-    ) -> "asyncio.Future[Position]":
+    def publish(self, message: msgspec.Struct, *, cause: Position | None = None) -> asyncio.Future[Position]:
         """Publish a message under the role."""
         return self.member.publish(message, cause=cause)
 
@@ -241,7 +239,7 @@ class GatewayHost:
         """Open a port for clients."""
         return self.relay.listen(host, port, active_only=active_only)
 
-    async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+    async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage]:
         """Read a part of the log again. The caller handles each message with the precision of its position."""
         async with contextlib.aclosing(self._past.messages(begin, end)) as messages:
             async for message in messages:
@@ -255,10 +253,10 @@ class GatewayHost:
         """Record a route of the current message, for the comparison with a canary."""
         self._canary.routes.add(self._reader.position, recipient, number, content)
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a coroutine as a background task."""
         task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
+        self._tasks[task] = None
         task.add_done_callback(self._on_done)
         return task
 
@@ -357,15 +355,13 @@ class GatewayHost:
         if not self._ended.done():
             self._ended.set_result(None)
 
-    def _subscribe(
-        self, position: Position, after: Anchor | None, *, live: bool
-    ) -> AsyncGenerator[Batch, None]:
+    def _subscribe(self, position: Position, after: Anchor | None, *, live: bool) -> AsyncGenerator[Batch]:
         at = self.settings.read_at if live else None
         return self._client._follow(
             position, after, live=live, at=at, shortcut=self._shortcut if live else None
         )
 
-    def _shortcut(self, subscription: ContinuousSubscription) -> "GatewayShortcut":
+    def _shortcut(self, subscription: ContinuousSubscription) -> GatewayShortcut:
         subscription.bypassed = lambda: self._reader.position
         return self._reader.shortcut(subscription, self._look)
 
@@ -375,7 +371,7 @@ class GatewayHost:
         found = self._start if self._reader.last is None else Anchor(*self._reader.last)
         return found if found is not None and found.end == self.position else None
 
-    async def _ends_before(self, task: "asyncio.Future[Any]", stopping: asyncio.Event) -> bool:
+    async def _ends_before(self, task: asyncio.Future[Any], stopping: asyncio.Event) -> bool:
         """Wait for a task; cancel it and return False if a stop request comes first."""
         try:
             while not task.done() and not stopping.is_set():
@@ -531,8 +527,8 @@ class GatewayHost:
         session._standing.on_reopened = self.member.look_soon
         return session
 
-    def _on_done(self, task: "asyncio.Task[None]") -> None:
-        self._tasks.discard(task)
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._tasks.pop(task, None)
         if task.cancelled():
             return
         error = task.exception()

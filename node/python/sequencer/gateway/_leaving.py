@@ -25,9 +25,9 @@ class Leaving:
         self,
         settings: GatewaySettings,
         member: Member,
-        ended: "asyncio.Future[None]",
+        ended: asyncio.Future[None],
         *,
-        spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
         clock: Callable[[], float],
     ) -> None:
         self._settings = settings
@@ -74,5 +74,5 @@ class Leaving:
         if not self._ended.done():
             prove()
 
-    def _on_left(self, _: "asyncio.Task[None]") -> None:
+    def _on_left(self, _: asyncio.Task[None]) -> None:
         self._task = None

@@ -68,7 +68,7 @@ class RoleSession(Protocol):
 
     def publish_nowait(
         self, payload: bytes, *, schema_id: int = 0, schema_version: int = 0, cause: Position | None = None
-    ) -> "asyncio.Future[Position]":
+    ) -> asyncio.Future[Position]:
         """Publish a message without waiting."""
 
     def _watch_classes(self, *, has_changed: bool = False) -> None:
@@ -113,7 +113,7 @@ class Member:
         role: RoleView,
         *,
         open_session: Callable[[float], Awaitable[RoleSession]],
-        spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
         clock: Callable[[], float],
     ) -> None:
         self._settings = settings
@@ -173,9 +173,7 @@ class Member:
         grant = self._role.grant
         return grant is not None and grant.session != self._session_id
 
-    def publish(
-        self, message: msgspec.Struct, *, cause: Position | None = None
-    ) -> "asyncio.Future[Position]":
+    def publish(self, message: msgspec.Struct, *, cause: Position | None = None) -> asyncio.Future[Position]:
         """Publish a message under the role, like `Link.publish`."""
         if not self.may_speak or self._session is None:
             raise NotActiveError(
@@ -409,7 +407,7 @@ class Member:
                 own = encode_announcement(Announcement(self.relay, self._settings.name, self.relay_key))
                 session.publish_nowait(own).add_done_callback(_ignore)
             future = session.publish_nowait(encode_sign(sign))
-        except (RejectedError, NotActiveError, WindowFullError):
+        except RejectedError, NotActiveError, WindowFullError:
             # The session has not taken up the role yet, or its window is full. The next `look` tries again.
             return
         self._number = number
@@ -433,7 +431,7 @@ class Member:
             _LOG.info("%s", state, extra={"facts": facts})
 
 
-def _ignore(future: "asyncio.Future[Position]") -> None:
+def _ignore(future: asyncio.Future[Position]) -> None:
     """Ignore the result of a heartbeat, because the gateway reads it from the log."""
     if not future.cancelled():
         future.exception()

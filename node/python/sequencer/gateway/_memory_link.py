@@ -33,7 +33,7 @@ class Group(Protocol):
     def active(self) -> Gateway: ...
     def port(self) -> int: ...
     def hand_over(self) -> None: ...
-    def _submit(self, message: msgspec.Struct, cause: int) -> "asyncio.Future[Position]": ...
+    def _submit(self, message: msgspec.Struct, cause: int) -> asyncio.Future[Position]: ...
     def _fail(self, error: BaseException) -> None: ...
 
 
@@ -112,9 +112,7 @@ class MemoryLink:
     def active_address(self) -> str:
         return f"127.0.0.1:{self._group.port()}" if self.other_acts or self.may_speak else ""
 
-    def publish(
-        self, message: msgspec.Struct, *, cause: Position | None = None
-    ) -> "asyncio.Future[Position]":
+    def publish(self, message: msgspec.Struct, *, cause: Position | None = None) -> asyncio.Future[Position]:
         if not self.may_speak:
             raise NotActiveError("This gateway is not active.", use=self.active_address)
         encode_for_group(message, 0)
@@ -132,7 +130,7 @@ class MemoryLink:
         self.port = self.port or listener.getsockname()[1]
         return listener
 
-    async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+    async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage]:
         for frame in self._group.log.inputs[: self.read]:
             if (
                 begin <= frame[AT] < end
@@ -143,8 +141,8 @@ class MemoryLink:
     def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
         self.routes.append((self.position, repr(recipient), number))
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
-        def on_done(task: "asyncio.Task[None]") -> None:
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        def on_done(task: asyncio.Task[None]) -> None:
             self._tasks.discard(task)
             if not task.cancelled() and (error := task.exception()) is not None:
                 self._group._fail(error)

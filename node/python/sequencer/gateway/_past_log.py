@@ -42,7 +42,7 @@ class PastLog:
             return error.reason == OTHER_HISTORY
         return False
 
-    async def messages(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+    async def messages(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage]:
         """Yield the messages between two positions, as far as the gateway has read the log."""
         end = min(end, self._read_to())
         if begin >= end:

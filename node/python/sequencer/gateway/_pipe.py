@@ -35,8 +35,8 @@ class Pipe:
         server: socket.socket,
         *,
         may_pass: Callable[[], bool],
-        on_hold: Callable[["Pipe"], None],
-        on_end: Callable[["Pipe"], None],
+        on_hold: Callable[[Pipe], None],
+        on_end: Callable[[Pipe], None],
     ) -> None:
         self._sockets = (client, server)
         self._may_pass = may_pass
@@ -79,7 +79,7 @@ class Pipe:
     def _read(self, source: socket.socket, target: socket.socket) -> None:
         try:
             data = source.recv(CHUNK)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError:
             self.end()
@@ -107,7 +107,7 @@ class Pipe:
             return
         try:
             sent = target.send(data)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             sent = 0
         except OSError:
             self.end()

@@ -61,7 +61,7 @@ class _Active(NamedTuple):
     address: str
     key: bytes
 
-    def continues(self, before: "_Active") -> bool:
+    def continues(self, before: _Active) -> bool:
         """Return whether this is the same process. One of release 0.2.0 has no key that would prove it."""
         return self == before or (bool(self.key) and self.key == before.key)
 
@@ -83,7 +83,7 @@ class Relay:
         role: RoleView,
         member: Member,
         *,
-        spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
         clock: Callable[[], float],
     ) -> None:
         self._settings = settings

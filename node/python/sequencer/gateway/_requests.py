@@ -86,7 +86,7 @@ class Requests:
         name: str,
         gateway: Gateway,
         member: Member,
-        spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
     ) -> None:
         self._group, self._name, self._gateway, self._member, self._spawn = (
             group,

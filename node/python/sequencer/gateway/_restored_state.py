@@ -57,7 +57,7 @@ def _decoder_for(state: bytes) -> Callable[[bytes], object] | None:
     for codec in (msgspec.json, msgspec.msgpack):
         try:
             codec.decode(state, type=msgspec.Raw)
-        except (msgspec.MsgspecError, ValueError):
+        except msgspec.MsgspecError, ValueError:
             continue
         decode: Callable[[bytes], object] = codec.decode
         return decode

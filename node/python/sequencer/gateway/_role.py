@@ -82,7 +82,7 @@ class RoleView:
             self.grant = None
             self.address = self.relay = self.name = ""
 
-    def read_message(self, source: int, epoch: int, payload: bytes) -> "Sign | None":
+    def read_message(self, source: int, epoch: int, payload: bytes) -> Sign | None:
         """Process a message without a schema. Return the heartbeat if it is one of the role's holder."""
         if not self.is_holder(source, epoch):
             return None

@@ -6,7 +6,7 @@ those in the exact form are opaque bytes under another key. One more key has the
 
 import sys
 import typing
-from typing import Annotated, Any, Final, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
 
@@ -21,7 +21,7 @@ _MARK: Final = "state of a gateway"
 _EXACT: Final = " (exact)"
 _VERSIONS: Final = "(versions of messages)"
 
-State: TypeAlias = Annotated[T, _MARK]
+State = Annotated[T, _MARK]
 """Marks an attribute of a gateway as its state, as in `balances: State[dict[str, int]]`."""
 
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import decimal
 from collections.abc import Callable
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -17,13 +17,10 @@ from sequencer.state_machine.state_differences import state_differences
 from sequencer.testing import MemoryLog, ReplayMismatchError
 from sequencer.types import Position
 
-__all__ = ["G", "MemoryGateways"]
-
-G = TypeVar("G", bound=Gateway)
-"""Class of the gateways that a test runs."""
+__all__ = ["MemoryGateways"]
 
 
-class MemoryGateways(Generic[G]):
+class MemoryGateways[G: Gateway]:
     """An active and a warm gateway. Use them with `async with`, whose end runs `check`.
 
     An error in a gateway or a state machine ends the block at once, and is raised there.
@@ -203,7 +200,7 @@ class MemoryGateways(Generic[G]):
         if was_active:
             gateway.on_demote(reason)
 
-    def _submit(self, message: msgspec.Struct, cause: int) -> "asyncio.Future[Position]":
+    def _submit(self, message: msgspec.Struct, cause: int) -> asyncio.Future[Position]:
         future: asyncio.Future[Position] = asyncio.get_running_loop().create_future()
         self._pending.append((message, cause, future))
         self._submitted.set()

@@ -50,7 +50,7 @@ class _Silent(WSGIRequestHandler):
 
     timeout = 5
     identity: str | None = None
-    server: "_Server"
+    server: _Server
 
     def setup(self) -> None:
         """Begin TLS if the client does."""
@@ -67,7 +67,7 @@ class _Silent(WSGIRequestHandler):
         if self.identity is not None:
             self.request.close()
 
-    def get_environ(self) -> "WSGIEnvironment":
+    def get_environ(self) -> WSGIEnvironment:
         return super().get_environ() | {"sequencer.identity": self.identity}
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  # the library's name
@@ -137,7 +137,7 @@ def serve_probes(
         renewed.current()
     metrics: WSGIApplication = make_wsgi_app(registry)
 
-    def answer(environ: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
+    def answer(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         page = pages.get(environ["PATH_INFO"])
         path, identity = environ["PATH_INFO"], environ["sequencer.identity"]
         is_open = path in (*probes, *_OPEN_PAGES) or (path == _STATUS_PAGE and bool(identity and page))

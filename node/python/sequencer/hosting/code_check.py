@@ -66,5 +66,5 @@ class CodeCheck:
     def _read(self) -> str:
         try:
             return self._path.read_text()
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             return ""

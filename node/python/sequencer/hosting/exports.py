@@ -24,7 +24,7 @@ from concurrent.futures import Executor, Future
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import (
@@ -48,7 +48,6 @@ from sequencer.state_machine._table_types import Tables
 from sequencer.state_machine.exports import parent_of, read_export
 from sequencer.types import Position
 
-T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
 SMALL_BYTES_MAX: Final = 1 << 20
 """Largest export that crosses in the log although there is a store."""
@@ -415,7 +414,7 @@ class ExportReader:
         return None
 
 
-def _remember(known: dict[int, T], request: int, value: T) -> None:
+def _remember[T](known: dict[int, T], request: int, value: T) -> None:
     known[request] = value
     if len(known) > _OPEN_MAX:
         del known[min(known)]

@@ -5,7 +5,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import cache, partial
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -21,7 +21,7 @@ _RETRY_S_MIN: Final = 0.1
 _RETRY_S_MAX: Final = 2.0
 _REFUSED_S: Final = 30.0
 """Pause after a leader that knows no fence, or an identity that may not ask."""
-Send: TypeAlias = Callable[[bytes, Callable[[Mapping[str, Any]], None]], object]
+type Send = Callable[[bytes, Callable[[Mapping[str, Any]], None]], object]
 """Sends a `cluster_version` command, and passes on exactly one reply. A lost one counts as a retryable refusal."""
 
 

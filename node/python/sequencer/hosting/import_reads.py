@@ -56,7 +56,7 @@ class _Recorder:
         packages: Top-level names that are own code even if they are installed.
     """
 
-    active: "_Recorder | None" = None
+    active: _Recorder | None = None
     is_hooked = False
 
     def __init__(self, packages: Set[str]) -> None:

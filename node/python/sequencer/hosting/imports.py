@@ -168,7 +168,7 @@ def _file_of(name: str, only: str = "") -> Path | None:
         # The second search also finds packages that are installed as editable.
         spec = PathFinder.find_spec(top, [str(Path.cwd()), *sys.path]) or find_spec(top)
         spec = spec or PathFinder.find_spec(top, source_folders(Path.cwd()))
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return None
     if spec is None:
         return None

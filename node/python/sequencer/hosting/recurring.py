@@ -2,14 +2,11 @@
 
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Generic, ParamSpec
 
 from sequencer.environment import Environment
 
-P = ParamSpec("P")
 
-
-class RecurringTask(Generic[P]):
+class RecurringTask[**P]:
     """Runs a function on an executor of its own, one call at a time, whenever `turn` finds that it is due.
 
     Args:

@@ -95,7 +95,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
             return None
         return Anchor(Position(found[0]), Position(self.position), found[2])
 
-    def anchored(self, anchor: Anchor | None) -> "SnapshotHead":
+    def anchored(self, anchor: Anchor | None) -> SnapshotHead:
         """Return this head with an anchor."""
         entry = {} if anchor is None else {-anchor.end: (anchor.at, 0, anchor.time_ns)}
         return msgspec.structs.replace(self, schemas={**self.schemas, **entry})
@@ -105,7 +105,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
         """Build that has taken the snapshot, if it has passed a check of the log before; otherwise 0."""
         return self._entry(_BUILD)
 
-    def built_by(self, build: int) -> "SnapshotHead":
+    def built_by(self, build: int) -> SnapshotHead:
         """Return this head with a build."""
         return self._with_entry(_BUILD, build)
 
@@ -114,7 +114,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
         """Number of methods with `@migrates` that have converted the state for its epoch."""
         return self._entry(_MIGRATIONS)
 
-    def migrated_by(self, count: int) -> "SnapshotHead":
+    def migrated_by(self, count: int) -> SnapshotHead:
         """Return this head with a number of migrations."""
         return self._with_entry(_MIGRATIONS, count) if count else self
 
@@ -123,7 +123,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
         value, _, position = self.schemas.get(key, (0, 0, 0))
         return value if position == self.position else 0
 
-    def _with_entry(self, key: int, value: int) -> "SnapshotHead":
+    def _with_entry(self, key: int, value: int) -> SnapshotHead:
         return msgspec.structs.replace(self, schemas={**self.schemas, key: (value, 0, self.position)})
 
 
@@ -272,7 +272,7 @@ class SnapshotDirectory:
     def _read_note(self, name: str) -> int | None:
         try:
             return int((self.path / name).read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def _write_note(self, name: str, number: int) -> None:

@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import parse_qsl, urlsplit
 
 import msgspec
@@ -49,7 +49,7 @@ _STREAM: Final = [
     (b"x-accel-buffering", b"no"),
 ]
 
-Headers: TypeAlias = dict[bytes, bytes]
+type Headers = dict[bytes, bytes]
 
 
 class Gateway:
@@ -178,7 +178,8 @@ class Gateway:
                 while not is_too_large:
                     if (part := await receive())["type"] != "http.request":
                         raise invalid("The body is incomplete.")
-                    body += part.get("body", b"")
+                    more: bytes = part.get("body", b"")
+                    body += more
                     if not (is_too_large := len(body) > most) and not part.get("more_body"):
                         return body
         except TimeoutError:

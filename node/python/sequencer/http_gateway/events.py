@@ -182,7 +182,7 @@ class Events:
                         stream.position = batch.end
                         await asyncio.sleep(0)
                 stream.position = max(stream.position, end)
-        except (TimeoutError, RetryableError):
+        except TimeoutError, RetryableError:
             stream.end()
         except SubscriptionEndedError as error:
             raise Refusal("cannot_resume", _CANNOT_RESUME) from error

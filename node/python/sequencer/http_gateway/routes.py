@@ -106,7 +106,7 @@ def _check_consent(halting: Sequence[str], consent: Sequence[str]) -> None:
         )
 
 
-def _route(name: str, table: RouteSettings, code: "_Code") -> Route:
+def _route(name: str, table: RouteSettings, code: _Code) -> Route:
     if (found := _NAME.fullmatch(name)) is None:
         raise UnfitError('name it by a method and a path, as in "GET /accounts/{account}"')
     method, path = found.groups()

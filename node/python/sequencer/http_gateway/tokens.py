@@ -139,7 +139,7 @@ class Tokens:
             )
         return caller
 
-    def _keys_named(self, name: object) -> "list[jwt.PyJWK]":
+    def _keys_named(self, name: object) -> list[jwt.PyJWK]:
         return [one for one in self._keys if name is None or one.key_id == name]
 
     async def _refresh(self, settings: TokenSettings) -> None:
@@ -174,7 +174,7 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
         return None
 
 
-def _read_keys(source: str) -> "tuple[bytes, list[jwt.PyJWK]]":
+def _read_keys(source: str) -> tuple[bytes, list[jwt.PyJWK]]:
     import jwt
 
     if (url := urlsplit(source)).scheme:

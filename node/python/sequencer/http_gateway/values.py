@@ -216,7 +216,7 @@ def _with_integers(value: object, kind: inspect.Type | None) -> object:
         if isinstance(value, list) and (tag is None or value[:1] == [tag]):
             places = [*[None] * (tag is not None), *getattr(one, "item_types", (it.type for it in fields))]
             if places:
-                return [*map(_with_integers, value, places), *value[len(places) :]]
+                return [*map(_with_integers, value, places, strict=False), *value[len(places) :]]
         if (
             isinstance(value, dict)
             and fields

@@ -65,7 +65,7 @@ class Access:
 @contextmanager
 def connect(
     name: str | None = None, *, namespace: str | None = None, context: str | None = None
-) -> Iterator["Connection"]:
+) -> Iterator[Connection]:
     """Connect to a cluster on Kubernetes for the length of a `with` block, with the user's Kubernetes rights.
 
     The connection may do everything, and works from any host on which `kubectl` works. During the block, the variable
@@ -144,7 +144,7 @@ def open_access(
         yield Access(variables, stores, tunnel.lifeline())
 
 
-def _as_profile(variables: Mapping[str, str]) -> "Profile":
+def _as_profile(variables: Mapping[str, str]) -> Profile:
     from sequencer.admin import Profile
 
     def several(name: str) -> tuple[str, ...]:

@@ -174,7 +174,7 @@ class Kubectl:
         return FailedError(f"{text.rstrip('.')}. {advice}".rstrip())
 
 
-def watch_until(read: Callable[[], T], has_ended: Callable[[T], bool], wait_s: float) -> T:
+def watch_until[T](read: Callable[[], T], has_ended: Callable[[T], bool], wait_s: float) -> T:
     """Read a resource until the operator has reacted or the time is over, and return its last state."""
     deadline_s = time.monotonic() + wait_s
     while not has_ended(found := read()) and time.monotonic() < deadline_s:

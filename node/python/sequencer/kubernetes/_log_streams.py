@@ -43,7 +43,7 @@ def read_logs(
     since: str = "10m",
     follow: bool = False,
     on_error: Complain,
-) -> tuple[list[str], Generator[LogLine, None, None]]:
+) -> tuple[list[str], Generator[LogLine]]:
     """Return the names of a cluster's present pods, and the lines of their logs in order of time.
 
     Args:
@@ -76,9 +76,7 @@ def read_logs(
     return [pod.name for pod in pods], lines
 
 
-def past_lines(
-    kubectl: Kubectl, pods: Sequence[Pod], since: str, complain: Complain
-) -> Generator[LogLine, None, None]:
+def past_lines(kubectl: Kubectl, pods: Sequence[Pod], since: str, complain: Complain) -> Generator[LogLine]:
     """Yield the lines of all pods in order of time.
 
     Raises:
@@ -103,7 +101,7 @@ def past_lines(
 
 def new_lines(
     kubectl: Kubectl, list_pods: Callable[[], list[Pod]], since: str, complain: Complain
-) -> Generator[LogLine, None, None]:
+) -> Generator[LogLine]:
     """Yield the past lines since a time, and then new ones until the caller stops.
 
     Raises:
@@ -188,7 +186,7 @@ class _Streams:
             target=self._read, args=(pod, key, process), name=f"log of {pod.name}", daemon=True
         ).start()
 
-    def _read(self, pod: Pod, key: tuple[str, int], process: "subprocess.Popen[str]") -> None:
+    def _read(self, pod: Pod, key: tuple[str, int], process: subprocess.Popen[str]) -> None:
         """Pass on the lines of a process that no earlier one has passed on."""
         seen = self._last.get(key)
         assert process.stdout is not None  # noqa: S101  # a pipe

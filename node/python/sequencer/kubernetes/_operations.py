@@ -75,7 +75,7 @@ def seconds_since(time: str, now: datetime | None = None) -> float | None:
     """Return the seconds since a timestamp of the API; None if it is unknown."""
     try:
         return ((now or datetime.now(UTC)) - datetime.fromisoformat(time)).total_seconds()
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 

@@ -38,7 +38,7 @@ class ProjectWatch:
         self._recheck_s = recheck_s
         self._imported: tuple[str, ...] | None = None
         self._folders: set[str] = set()
-        self._changes: Generator[set[tuple[watchfiles.Change, str]], None, None] | None = None
+        self._changes: Generator[set[tuple[watchfiles.Change, str]]] | None = None
         self._due_s = 0.0
 
     def wait(self, imported: Iterable[str]) -> bool:
@@ -102,7 +102,7 @@ class ProjectWatch:
             return []
         try:
             return [path for _, path in next(self._changes)]
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             # The host has no inotify instance or watch left, or a directory has just been deleted.
             self.close()
             return []

@@ -40,12 +40,12 @@ class RestoredCluster(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def restore_local_cluster(
-    stores: "BackupStores",
+    stores: BackupStores,
     into: Path,
     settings: ClusterSettings | None = None,
     *,
     cluster: str | None = None,
-    point: "LogPoint | None" = None,
+    point: LogPoint | None = None,
     replace: bool = False,
     is_drill: bool = False,
     ignored: Collection[str] = (),

@@ -37,7 +37,7 @@ class Backup(msgspec.Struct, frozen=True):
     stores: tuple[str, ...]
     cluster: str
 
-    def drill(self, entry: ServiceEntry, version: int) -> "ServiceReplay":
+    def drill(self, entry: ServiceEntry, version: int) -> ServiceReplay:
         """Run the drill with the code of a service, as if it were this version. Raises as `run_drill`."""
         # The libraries of the stores load slowly.
         from sequencer.backup import BackupStores

@@ -82,7 +82,7 @@ class CodeReplayed:
 
     service: str
     version: int
-    shadow: "ShadowReport | None"
+    shadow: ShadowReport | None
     log_start: int
     skipped: str = ""
 

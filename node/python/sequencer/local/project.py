@@ -102,7 +102,7 @@ def emitters(files: Iterable[Path]) -> dict[str, str]:
     def definitions(file: Path) -> list[_Definition]:
         try:
             return list(_definitions(ast.parse(sources[file])))
-        except (SyntaxError, ValueError, RecursionError):
+        except SyntaxError, ValueError, RecursionError:
             called, handled = (
                 {*map(bytes.decode, one.findall(sources[file]))} for one in (_CALLED, _HANDLED)
             )

@@ -25,7 +25,7 @@ class CounterReading:
     at_s: float
     counters: Counters
 
-    def rate_since(self, before: "CounterReading", counter: str) -> float | None:
+    def rate_since(self, before: CounterReading, counter: str) -> float | None:
         """Return the change of a counter per second; None if a reading lacks it, or the node has restarted."""
         old, new = before.counters.values.get(counter), self.counters.values.get(counter)
         if old is None or new is None or before.counters.start_ns != self.counters.start_ns:

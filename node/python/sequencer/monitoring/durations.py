@@ -51,7 +51,7 @@ class Counts:
         if value > self.max_ns:
             self.max_ns = value
 
-    def merge(self, other: "Counts") -> None:
+    def merge(self, other: Counts) -> None:
         """Add the counts of another histogram."""
         for bucket, count in other.buckets.items():
             self.buckets[bucket] = self.buckets.get(bucket, 0) + count

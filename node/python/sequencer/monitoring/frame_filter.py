@@ -55,7 +55,7 @@ class FrameFilter:
         kinds: Sequence[Kind],
         classes: Sequence[str],
         services: Sequence[str],
-        types: "MessageTypes | None",
+        types: MessageTypes | None,
         *,
         conditions: Sequence[str] = (),
         since_ns: int = 0,
@@ -151,7 +151,7 @@ class FrameFilter:
         return self.services_outside(self._seen)
 
 
-def _schemas_of(name: str, types: "MessageTypes | None") -> list[int]:
+def _schemas_of(name: str, types: MessageTypes | None) -> list[int]:
     if name.isascii() and name.isdigit() and len(name) <= 5 and int(name) < 2**16:
         return [int(name)]
     known = {} if types is None else {schema: one.__name__ for schema, one in types.classes.items()}

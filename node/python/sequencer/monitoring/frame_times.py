@@ -33,7 +33,7 @@ class FrameTimes:
         self.first: int | None = None
         self.last_ns = 0
 
-    def add(self, times: bytes) -> "array[int]":
+    def add(self, times: bytes) -> array[int]:
         """Add the times from `decode_inputs`: position and timestamp of each frame, 8 bytes each, little-endian.
 
         Returns:

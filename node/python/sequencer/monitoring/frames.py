@@ -19,7 +19,7 @@ KINDS = {name: FrameKind(number) for number, name in _NAMES.items()}
 """Frame kinds by their names on the command line."""
 
 
-def message_of(frame: Frame, types: "MessageTypes | None") -> msgspec.Struct | None:
+def message_of(frame: Frame, types: MessageTypes | None) -> msgspec.Struct | None:
     """Return the message in a frame; None if it has none, or no known class can read it."""
     return None if types is None or frame.kind not in WITH_MESSAGES else types.decode(*content_of(frame))
 
@@ -41,7 +41,7 @@ def heartbeat_text(frame: Frame) -> str | None:
     return None
 
 
-def notice_of(frame: Frame) -> "dict[str, Any] | None":
+def notice_of(frame: Frame) -> dict[str, Any] | None:
     """Return the fields of a notice, with a sentence in `text`; None for any other frame."""
     if frame.schema_id or frame.kind != FrameKind.OUTPUT:
         return None
@@ -58,7 +58,7 @@ def notice_of(frame: Frame) -> "dict[str, Any] | None":
     return {"reason": "timer_skipped", **msgspec.structs.asdict(notice), "text": text}
 
 
-def reply_of(frame: Frame) -> "dict[str, Any] | None":
+def reply_of(frame: Frame) -> dict[str, Any] | None:
     """Return caller, key and state of the reply to a request, with a clause in `text`; None for any other frame."""
     if frame.schema_id or frame.kind != FrameKind.OUTPUT:
         return None
@@ -90,7 +90,7 @@ def is_from_service(frame: Frame) -> bool:
     return frame.kind != FrameKind.SEQUENCED_QUERY and bool(SERVICE_KINDS & 1 << frame.kind)
 
 
-def learn_types(frames: Sequence[Frame], types: "MessageTypes | None") -> "MessageTypes | None":
+def learn_types(frames: Sequence[Frame], types: MessageTypes | None) -> MessageTypes | None:
     """Return the types with the messages that these frames declare, and the services that they register."""
     for frame in frames:
         if (
@@ -115,7 +115,7 @@ def content_of(frame: Frame) -> tuple[int, int, bytes]:
     return frame.schema_id, frame.schema_version, read_query(frame.payload) if is_query else frame.payload
 
 
-def service_name(frame: Frame, types: "MessageTypes | None") -> str | None:
+def service_name(frame: Frame, types: MessageTypes | None) -> str | None:
     """Return the name of the service that has sent a frame; None if it is unknown, or no service."""
     return types.services.get(frame.source_id) if types is not None and is_from_service(frame) else None
 

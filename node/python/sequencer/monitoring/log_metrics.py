@@ -91,7 +91,7 @@ class _Rates(msgspec.Struct, frozen=True):
     by_service: dict[int, float] = {}
 
     @classmethod
-    def between(cls, before: _Settled, after: _Settled) -> "_Rates":
+    def between(cls, before: _Settled, after: _Settled) -> _Rates:
         interval_s = after.at_s - before.at_s
         return cls(
             interval_s=interval_s,

@@ -23,7 +23,7 @@ class LogReader:
         self._batches = client._follow_end()
         self._thread = threading.Thread(target=self._run, name="sequencer-top")
 
-    def __enter__(self) -> "LogReader":
+    def __enter__(self) -> LogReader:
         self._thread.start()
         return self
 

@@ -26,7 +26,7 @@ class Caller:
         identity: Result of the handshake: the certified identity, or None without TLS.
     """
 
-    identity: "asyncio.Future[str | None]"
+    identity: asyncio.Future[str | None]
 
 
 async def accept_forever(

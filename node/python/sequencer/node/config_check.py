@@ -5,7 +5,7 @@ Each rule is a separate generator that yields the invalid fields. The first inva
 
 import ipaddress
 from collections.abc import Hashable, Iterable, Iterator
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from sequencer.errors import ConfigError
 from sequencer.node.config import (
@@ -19,8 +19,6 @@ from sequencer.node.config import (
 FRAME_HEADER_BYTES = 48
 FRAME_ALIGNMENT_BYTES = 8
 SEGMENT_HEAD_BYTES = 4096
-
-T = TypeVar("T", bound=Hashable)
 
 
 class Break(NamedTuple):
@@ -181,7 +179,7 @@ def _sizes(config: NodeConfig) -> Iterator[Break]:
         )
 
 
-def _repeated(values: Iterable[T]) -> Iterator[T]:
+def _repeated[T: Hashable](values: Iterable[T]) -> Iterator[T]:
     seen: set[T] = set()
     for value in values:
         if value in seen:

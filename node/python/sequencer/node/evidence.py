@@ -159,7 +159,7 @@ def _arrivals(service: int, taken: _Taken, now_s: float) -> list[Arrival]:
         if one.service == service:
             try:
                 sample = _SAMPLE.decode(one.data)
-            except (msgspec.DecodeError, RecursionError):
+            except msgspec.DecodeError, RecursionError:
                 continue
             found.append(
                 Arrival(at_s=now_s - one.age_s, time_ns=one.time_ns, commit=one.commit, sample=sample)

@@ -8,7 +8,6 @@ import asyncio
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -23,7 +22,6 @@ logger = logging.getLogger(__name__)
 RETRY_S = 1.0
 """Delay between two attempts to open the log while disk space or file descriptors are exhausted."""
 _OPENING = Problem("opening_log", "the node is opening its log")
-T = TypeVar("T")
 
 
 class Opening:
@@ -97,7 +95,7 @@ class Opening:
         return self._node
 
 
-async def _heard(work: Callable[[], T], watch: Watch) -> T:
+async def _heard[T](work: Callable[[], T], watch: Watch) -> T:
     """Run a function in a thread, and keep the liveness check passing."""
     task = asyncio.ensure_future(asyncio.to_thread(work))
     while not task.done():

@@ -73,7 +73,7 @@ class Location(NamedTuple):
         try:
             parts = urlsplit(url)
             known = _OPTIONS[parts.scheme]
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             raise ConfigError(unknown, path="store") from None
         if parts.username is not None or parts.password is not None:
             raise ConfigError(

@@ -119,7 +119,7 @@ class Sealing:
                 return
             part, number = following, number + 1
 
-    def opened(self, name: str, header: bytes) -> "OpenedObject | None":
+    def opened(self, name: str, header: bytes) -> OpenedObject | None:
         """Return the key for an object; None if it is not encrypted.
 
         Args:

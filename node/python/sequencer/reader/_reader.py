@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, ClassVar, Final, Generic, Literal, TypeVar
+from typing import Any, ClassVar, Final, Literal, TypeVar
 
 import msgspec
 
@@ -12,9 +12,7 @@ from sequencer.reader._checkpoint import Checkpoint
 from sequencer.state_machine import MisuseError
 from sequencer.state_machine import handles as mark_handler
 
-Effect = TypeVar("Effect")
 R = TypeVar("R", bound="Reader")
-Msg = TypeVar("Msg", bound=msgspec.Struct)
 Result = TypeVar("Result")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -62,7 +60,7 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
         return str(self.position)
 
 
-def handles(
+def handles[Msg: msgspec.Struct](
     message: type[Msg],
     *,
     deadline: timedelta | None = None,
@@ -98,7 +96,7 @@ def handles(
     return decorate
 
 
-def _async_or_plain(method: Callable[[R], object]) -> Callable[[R], Any]:
+def _async_or_plain[R: Reader](method: Callable[[R], object]) -> Callable[[R], Any]:
     """Let type checkers accept an override with or without `async`."""
     return method
 
@@ -157,7 +155,7 @@ class Reader:
         """Release what `open` has taken. Called after each failure, also of `open`, and when the role ends."""
 
 
-class Sink(Reader, Generic[Effect]):
+class Sink[Effect](Reader):
     """Base class of a reader whose effects commit together with its checkpoint, and so happen exactly once.
 
     Its handlers are plain methods that only append to `effects`. The host may call them again for the same message, so

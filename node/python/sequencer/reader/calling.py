@@ -9,14 +9,14 @@ from concurrent.futures import Future
 from contextvars import ContextVar
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from sequencer._decimals import exact_decimals
 from sequencer._system._interruptions import is_interruption
 from sequencer._system._stop_requests import EXECUTOR_THREAD
 
 _NAME: Final = "handlers"
-_Calls: TypeAlias = SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]
+type _Calls = SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]
 
 
 class Caller:

@@ -2,17 +2,16 @@
 
 import os
 from collections.abc import Mapping
-from typing import TypeVar
 
 from sequencer._configuration import Configuration, Source
 from sequencer._decimals import limited_decimals
 from sequencer.errors import ConfigError
 from sequencer.reader._reader import Reader
 
-R = TypeVar("R", bound=Reader)
 
-
-def make_reader(cls: type[R], config: Source | None = None, variables: Mapping[str, str] = os.environ) -> R:
+def make_reader[R: Reader](
+    cls: type[R], config: Source | None = None, variables: Mapping[str, str] = os.environ
+) -> R:
     """Create a reader. The texts of its configuration may name variables, as in `${NAME:-default}`.
 
     Raises:

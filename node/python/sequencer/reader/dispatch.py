@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Container, Iterable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -16,7 +16,7 @@ from sequencer.state_machine._machine import marks_of
 from sequencer.state_machine.decoders import Decoders
 from sequencer.types import FrameKind
 
-Handler: TypeAlias = Callable[[Any, Delivery], Any]
+type Handler = Callable[[Any, Delivery], Any]
 
 _OUTPUT = FrameKind.OUTPUT.value
 
@@ -71,7 +71,7 @@ class Dispatcher:
             schema_id: getattr(reader, names[struct]) for schema_id, struct in self.decoders.classes.items()
         }
 
-    def pass_from(self, checkpoint: Checkpoint, origins: Origins, skips: Container[int] = ()) -> "Pass":
+    def pass_from(self, checkpoint: Checkpoint, origins: Origins, skips: Container[int] = ()) -> Pass:
         """Begin a pass over messages behind a checkpoint, which `origins` has selected."""
         return Pass(self._handlers, self.decoders, checkpoint, origins, skips)
 

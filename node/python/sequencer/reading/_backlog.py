@@ -23,7 +23,7 @@ class Backlog:
         on_arrival: Called after messages have arrived.
     """
 
-    def __init__(self, batches: AsyncGenerator[Batch, None], selector: Selector, ahead_bytes: int) -> None:
+    def __init__(self, batches: AsyncGenerator[Batch], selector: Selector, ahead_bytes: int) -> None:
         self._batches, self._selector, self._ahead_bytes = batches, selector, ahead_bytes
         self.origins = selector.origins
         self.dropped = 0
@@ -32,7 +32,7 @@ class Backlog:
         self._newest: Batch | None = None
         self._arrived, self._room = asyncio.Event(), asyncio.Event()
 
-    async def __aenter__(self) -> "Backlog":
+    async def __aenter__(self) -> Backlog:
         self._task = asyncio.create_task(self._fill())
         self._task.add_done_callback(lambda _: self._arrived.set())
         return self

@@ -314,7 +314,7 @@ def _for_log(checkpoint: Checkpoint) -> Checkpoint:
     return replace(checkpoint, samples=()) if checkpoint.samples else checkpoint
 
 
-def _follow(turn: Turn, checkpoint: Checkpoint, *, live: bool = True) -> AsyncGenerator[Batch, None]:
+def _follow(turn: Turn, checkpoint: Checkpoint, *, live: bool = True) -> AsyncGenerator[Batch]:
     found = checkpoint.anchor
     after = None if found is None else Anchor(Position(found[0]), Position(found[1]), found[2])
     at = turn.settings.read_at if live else None

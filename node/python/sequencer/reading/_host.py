@@ -344,7 +344,7 @@ async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
         await _end(*tasks)
 
 
-async def _end(*tasks: "asyncio.Task[Any]") -> None:
+async def _end(*tasks: asyncio.Task[Any]) -> None:
     """Cancel tasks and wait for them. A handler or a library may swallow a cancellation, so it is repeated."""
     while waiting := [task for task in tasks if task.cancel()]:
         await asyncio.wait(waiting, timeout=_FINISH_S)

@@ -48,9 +48,7 @@ class Selector:
                 self.origins.open.setdefault(service, found)
 
 
-async def read_part(
-    client: Client, at: int, end: int, *, uses_stores: bool = True
-) -> AsyncGenerator[Batch, None]:
+async def read_part(client: Client, at: int, end: int, *, uses_stores: bool = True) -> AsyncGenerator[Batch]:
     """Yield the committed log between two positions. The last batch may go on behind them."""
     async with contextlib.aclosing(
         client._follow(Position(at), live=False, uses_stores=uses_stores)

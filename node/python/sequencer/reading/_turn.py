@@ -199,7 +199,7 @@ class Turn:
                 await self.store()
             await asyncio.sleep(POLL_S)
 
-    async def work(self, reader: Reader, call: Caller, attempt: "Callable[[Turn], Awaitable[None]]") -> None:
+    async def work(self, reader: Reader, call: Caller, attempt: Callable[[Turn], Awaitable[None]]) -> None:
         """Run attempts, until the turn is over."""
         if isinstance(until_ns := self._inherited.get("until_ns"), int):
             await self._pause(min((until_ns - self.facts.now_ns) / 1e9, WAIT_S_MAX), self._obeyed)

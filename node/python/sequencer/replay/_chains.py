@@ -25,7 +25,7 @@ class Chain:
     previous: set[int] = field(default_factory=set)
 
     @classmethod
-    def of(cls, epochs: Sequence[Epoch]) -> "Chain":
+    def of(cls, epochs: Sequence[Epoch]) -> Chain:
         """Return the chain of at least one epoch."""
         versions = {version for epoch in epochs for version in epoch.version}
         return cls(max(versions), list(epochs), versions - {max(versions)})

@@ -72,7 +72,7 @@ class ClusterLog(LogHistory):
                     raise
                 start = error.position
 
-    def frames_from(self, position: Position) -> Generator[list[Frame], None, None]:
+    def frames_from(self, position: Position) -> Generator[list[Frame]]:
         """Return the frames from a position to `committed`.
 
         Raises:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def run_drill(
-    stores: "BackupStores",
+    stores: BackupStores,
     machines: Sequence[str],
     *,
     service: str,
@@ -120,7 +120,7 @@ def run_drill(
     return found
 
 
-def _jumps(stores: "Sequence[ObjectStore]", cluster: str) -> Iterator[tuple[int, int]]:
+def _jumps(stores: Sequence[ObjectStore], cluster: str) -> Iterator[tuple[int, int]]:
     """Yield the ranges of positions that restores have left without frames, newest first."""
     from sequencer.backup import read_origin
 

@@ -34,7 +34,7 @@ class EarlierPart(NamedTuple):
     frames: bytes
 
     @classmethod
-    def of(cls, piece: LogPiece) -> "EarlierPart":
+    def of(cls, piece: LogPiece) -> EarlierPart:
         """Return the part with the frames of a piece. Programs unpack a part into its three fields."""
         return cls(piece.at if piece.frames else piece.end, piece.term_before, piece.frames)
 
@@ -57,7 +57,7 @@ class _Stretch(NamedTuple):
 
     first: Position
     end: Position
-    archive: "LogArchive"
+    archive: LogArchive
 
 
 class EarlierLog:
@@ -88,7 +88,7 @@ class EarlierLog:
     @classmethod
     def of_disk(
         cls, directory: Path, *, cluster: str | None, end: Position, stores: Sequence[str] | None
-    ) -> "EarlierLog":
+    ) -> EarlierLog:
         """Return the log before that in the directory `log` of a node.
 
         Args:
@@ -108,11 +108,11 @@ class EarlierLog:
         return self._find_stores()
 
     @property
-    def archives(self) -> "list[LogArchive]":
+    def archives(self) -> list[LogArchive]:
         """The archives that contain a part of the earlier log."""
         return list(dict.fromkeys(one.archive for one in self._stretches))
 
-    def all_archives(self) -> "list[LogArchive]":
+    def all_archives(self) -> list[LogArchive]:
         """Return the archive in each store, even if the node has the whole log."""
         if self._cluster is None or not self.stores:
             return []
@@ -190,7 +190,7 @@ class EarlierLog:
             for part in self._read(one.archive, max(begin, one.first), min(until, one.end))
         )
 
-    def _read(self, archive: "LogArchive", begin: Position, until: Position) -> Iterator[EarlierPart]:
+    def _read(self, archive: LogArchive, begin: Position, until: Position) -> Iterator[EarlierPart]:
         from sequencer.backup import ArchivedLog
 
         # `begin` may lie inside of a frame, so the read starts with its object.

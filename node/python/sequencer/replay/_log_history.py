@@ -50,7 +50,7 @@ class Scanned(NamedTuple):
     end: Position
 
     @classmethod
-    def of(cls, part: EarlierPart) -> "Scanned":
+    def of(cls, part: EarlierPart) -> Scanned:
         """Verify and scan frames that are in memory."""
         frames = part.decode()
         found = [frame for frame in frames if SURVEYED_KINDS >> frame.kind & 1]
@@ -187,7 +187,7 @@ class LogHistory(ABC):
         until: int | None = None,
         decimal_places: int | None = 18,
         time_unit: Literal["ns", "us"] = "ns",
-    ) -> "pyarrow.Table":
+    ) -> pyarrow.Table:
         """Return the committed messages and outputs of these classes, one row each, in the order of the log.
 
         The columns are `position`, `time`, `cause` and `source_id`, and then the fields of the class. With several
@@ -290,7 +290,7 @@ class LogHistory(ABC):
         begin: Position,
         until: int | None,
         decimal_places: int | None,
-    ) -> "pyarrow.RecordBatchReader":
+    ) -> pyarrow.RecordBatchReader:
         if find_spec("pyarrow") is None:
             raise ConfigError("Tables need pyarrow. Install it: `pip install pyarrow`.", path="pyarrow")
         if not messages:

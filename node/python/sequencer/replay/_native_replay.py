@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -54,4 +54,4 @@ class NativeReplayKernel(NativeKernel):
             )
 
 
-AnyKernel: TypeAlias = Kernel | NativeReplayKernel
+type AnyKernel = Kernel | NativeReplayKernel

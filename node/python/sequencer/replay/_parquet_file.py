@@ -59,6 +59,6 @@ def _may_replace(path: Path) -> bool:
     with path.open("rb") as file:
         try:
             schema = pq.read_schema(file)
-        except (pa.ArrowException, OSError):
+        except pa.ArrowException, OSError:
             return False
     return schema.names[: len(HEAD)] == list(HEAD) and not schema.metadata

@@ -120,7 +120,7 @@ class _Drills:
         try:
             while self._worker is not None and self._worker[1].poll():
                 self._status, self._heard_s = self._worker[1].recv(), now_s
-        except (EOFError, OSError):
+        except EOFError, OSError:
             text = f"The process of the drill has ended with the status {self.close()}."
             step = Step("See the log of this replica. If the process was killed, give it more memory.")
             self._status = self._code.status(Problem("secondary_not_ready", text, {}, (step,)).render())

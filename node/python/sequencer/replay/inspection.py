@@ -100,7 +100,7 @@ def write_failing_test(kernel: Kernel, frame: bytes) -> tuple[Path, Path]:
     try:
         outputs, digest = repr(incident.run(*classes)), incident.digest(*classes)
         check = _OTHER_EFFECT.format(classes=names, outputs=outputs, digest=digest)
-    except (StoppedError, FailedError):
+    except StoppedError, FailedError:
         check = _NO_EXCEPTION.format(classes=names)
     text = _TEST.format(
         position=kernel.position,

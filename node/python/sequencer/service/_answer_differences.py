@@ -54,6 +54,6 @@ def _show(record: Record | None) -> dict[str, object] | None:
     try:
         value = msgspec.msgpack.decode(payload)
         msgspec.json.encode(value)
-    except (msgspec.MsgspecError, TypeError, ValueError):
+    except msgspec.MsgspecError, TypeError, ValueError:
         return {**shown, "bytes": payload.hex()}
     return {**shown, "value": value}

@@ -40,7 +40,7 @@ class BadInputLog:
         self._not_before_s = 0.0
         try:
             self._counts = msgspec.json.decode(self._path.read_bytes(), type=_Counts)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             self._counts = _Counts()
 
     @property

@@ -40,7 +40,7 @@ class Duties:
     def __init__(
         self,
         native: _native.Client,
-        host: "Host",
+        host: Host,
         follower: Follower,
         outflow: Outflow,
         *,

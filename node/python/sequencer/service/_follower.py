@@ -9,7 +9,7 @@ replica reads the log again from that position: from a node, or after a short sw
 
 import logging
 from collections.abc import Callable, Mapping, Set
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from sequencer import _native
 from sequencer._records._anchors import frame_size
@@ -42,7 +42,7 @@ _LOG = logging.getLogger(__name__)
 _FIRST_BYTES: Final = 2048
 _FRAME_SWITCHES: Final = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL)
 _KERNEL_RUNS: Final = (Stage.APPLYING, Stage.RETRACING)
-_Apply: TypeAlias = Callable[[Kernel | NativeKernel, bytes, Position], list[bytes]]
+type _Apply = Callable[[Kernel | NativeKernel, bytes, Position], list[bytes]]
 
 
 class Listener(NamedTuple):

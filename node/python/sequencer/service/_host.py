@@ -378,7 +378,7 @@ class Host(ReplicaView):
 
     # Received events.
 
-    def _on_event(self, event: "NativeEvent") -> None:
+    def _on_event(self, event: NativeEvent) -> None:
         match event:
             case ("frames", at, term, commit, frames):
                 self.reader.unread.add(LogPiece(at, term, frames, Position(at + len(frames))), commit)

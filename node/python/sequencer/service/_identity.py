@@ -52,7 +52,7 @@ class Identity(NamedTuple):
     """
 
     @classmethod
-    def of(cls, machines: Machines, expectations: Sequence[Expectation] = ()) -> "Identity":
+    def of(cls, machines: Machines, expectations: Sequence[Expectation] = ()) -> Identity:
         """Compute the digests, after the state machines have been imported."""
         environment = environment_digest(machines)
         own = _digest([environment, code_digest(machines)])
@@ -73,7 +73,7 @@ class Build(NamedTuple):
     """Second half of `Identity.code`."""
 
     @classmethod
-    def of(cls, machines: Machines, previous: Previous = MappingProxyType({})) -> "Build":
+    def of(cls, machines: Machines, previous: Previous = MappingProxyType({})) -> Build:
         """Compute the numbers, after the state machines have been imported."""
         parts = [environment_digest(machines), code_digest(machines)]
         folders = tuple(folder for folder in sys.path if Path(folder).name in _INSTALLED)
@@ -184,7 +184,7 @@ def _late_imports(name: str, _revision: str, file: str) -> tuple[str, ...]:
         return ()
     try:
         return tuple(imported_names(ast.parse(source), name, Path(file)))
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         # The file has changed since its import.
         return ()
 

@@ -144,7 +144,7 @@ class NativeKernel(EngineView):
         bad_input: BadInputPolicy = BadInputPolicy.SKIP,
         progress_bytes: int = 0,
         skips: Collection[int] = (),
-    ) -> "NativeKernel":
+    ) -> NativeKernel:
         """Create a kernel that continues from a snapshot.
 
         Raises:
@@ -288,7 +288,7 @@ class NativeKernel(EngineView):
         epoch: int | None,
         number: int | None = None,
         **options: Any,  # noqa: ANN401  # those of the constructor
-    ) -> "Continued[NativeKernel]":
+    ) -> Continued[NativeKernel]:
         """Create a kernel that continues an exported state; see `Kernel.continue_from`.
 
         A state machine in Rust runs no code of other versions, so `number` can only be its own version.

@@ -80,7 +80,7 @@ class Outflow:
                 break
             self._requests.tell_progress(unreported.popleft())
 
-    def on_refused(self, k: int, why: "Why", *, declare: Callable[[float], None]) -> None:
+    def on_refused(self, k: int, why: Why, *, declare: Callable[[float], None]) -> None:
         """Send a refused output again later, or raise the error if the log will never admit it.
 
         Args:

@@ -7,7 +7,7 @@
    output which another replica has yet to send, or that an epoch has not ended yet.
 """
 
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -23,7 +23,7 @@ from sequencer.state_machine import Kernel
 if TYPE_CHECKING:
     from sequencer._native import _Why as Why
 
-Source: TypeAlias = Kernel | NativeKernel | EpochRemainder
+type Source = Kernel | NativeKernel | EpochRemainder
 """Source of outputs."""
 RETRY_S_MIN = 0.005
 RETRY_S_MAX = 1.0
@@ -68,7 +68,7 @@ class OutputSender:
         self._rewind_at_s = None
         self._retry.reset()
 
-    def on_refused(self, why: "Why", now_s: float) -> SequencerError | None:
+    def on_refused(self, why: Why, now_s: float) -> SequencerError | None:
         """Process the refusal of an output; return the error if the output can never be admitted."""
         kind = why[0]
         self.refusals[kind] = self.refusals.get(kind, 0) + 1
@@ -120,7 +120,7 @@ class OutputSender:
         self.resends += 1
 
 
-def _second_answer(why: "Why") -> RejectedError:
+def _second_answer(why: Why) -> RejectedError:
     """Describe the refusal of an output for an input that the previous owner of its schema has passed."""
     facts = facts_of(why)
     name = facts["owner_name"]
@@ -151,6 +151,6 @@ def _foreign_schema(facts: dict[str, object]) -> RejectedError:
     return Problem(code, text, facts, (step,)).error(RejectedError, kind="not_owner", facts=facts)
 
 
-def facts_of(why: "Why") -> dict[str, object]:
+def facts_of(why: Why) -> dict[str, object]:
     """Return the additional facts in a refusal, by name."""
     return msgspec.json.decode(why[3], type=dict[str, object])

@@ -34,7 +34,7 @@ class ReplicaReports:
         recomputes: Whether the replica compares a state that it has computed from the start of the log.
     """
 
-    def __init__(self, native: _native.Client, host: "Host", halts: HaltReport, *, recomputes: bool) -> None:
+    def __init__(self, native: _native.Client, host: Host, halts: HaltReport, *, recomputes: bool) -> None:
         self._native = native
         self._host = host
         self._halts = halts

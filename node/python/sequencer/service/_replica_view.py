@@ -28,7 +28,7 @@ class ReplicaView:
 
     reader: LogReader
     snapshots: ReplicaSnapshots
-    gauged: "tuple[Kernel | NativeKernel, _Gauge | None]"
+    gauged: tuple[Kernel | NativeKernel, _Gauge | None]
     """The kernel, with the figures of its handlers."""
     contract: ContractChecks
     _declaration: Declaration

@@ -82,8 +82,8 @@ class SteadyRuns:
             self._native.report_steady([])
 
     def run(
-        self, events: "list[NativeEvent]", limit_s: float, rest: Rest
-    ) -> "tuple[list[NativeEvent], int | None]":
+        self, events: list[NativeEvent], limit_s: float, rest: Rest
+    ) -> tuple[list[NativeEvent], int | None]:
         """Begin or continue a run with the events of a poll. The caller ensures that the kernel may apply and send.
 
         Returns:

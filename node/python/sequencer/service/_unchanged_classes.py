@@ -68,7 +68,7 @@ class _Comparison:
             return repr(old) == repr(new)
         if (parts := _parts(old)) is not None:
             others = _parts(new) or ()
-            return len(parts) == len(others) and all(map(self.is_same, parts, others))
+            return len(parts) == len(others) and all(map(self.is_same, parts, others, strict=True))
         return isinstance(old, type | FunctionType) and self._is_same_definition(old, new)
 
     def _is_same_definition(self, old: Any, new: Any) -> bool:  # noqa: ANN401  # classes or functions

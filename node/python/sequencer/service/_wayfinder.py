@@ -47,7 +47,7 @@ class Wayfinder:
 
     def __init__(
         self,
-        follower: "Follower",
+        follower: Follower,
         settings: ServiceSettings,
         start: StartingPoint,
         *,

@@ -1,7 +1,6 @@
 """Imports the state machines that a command line names."""
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 from sequencer._problems import Problem
 from sequencer.errors import ConfigError
@@ -10,10 +9,10 @@ from sequencer.service._native_kernel import NativeMachine, is_native
 from sequencer.state_machine import StateMachine, schema_of
 from sequencer.state_machine.sent_messages import sent_schemas
 
-Machines: TypeAlias = Sequence[type[StateMachine] | NativeMachine]
+type Machines = Sequence[type[StateMachine] | NativeMachine]
 """Classes in Python, in the order in which they handle each input; or a single one in Rust."""
 
-Previous: TypeAlias = Mapping[int, Sequence[type[StateMachine]]]
+type Previous = Mapping[int, Sequence[type[StateMachine]]]
 """State machines of previous versions, by version."""
 
 

@@ -6,7 +6,7 @@ An attribute of a running state machine is encoded only when somebody needs its 
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Any, NamedTuple, TypeAlias, cast
+from typing import Any, NamedTuple, cast
 
 import msgspec
 
@@ -71,7 +71,7 @@ class SavedAttribute(NamedTuple):
         """See `ExportedAttribute`."""
         return self.facts.versions
 
-    def also_holding(self, versions: Mapping[int, int]) -> "SavedAttribute":
+    def also_holding(self, versions: Mapping[int, int]) -> SavedAttribute:
         """Return it with these versions of messages, for the schemas that its own type does not name."""
         held = {} if is_empty(self.kept.data) else {**versions, **self.facts.versions}
         return self._replace(facts=msgspec.structs.replace(self.facts, versions=held))
@@ -164,7 +164,7 @@ class LiveAttribute:
         return SavedAttribute(facts, twin.kept)
 
 
-Attribute: TypeAlias = SavedAttribute | LiveAttribute
+type Attribute = SavedAttribute | LiveAttribute
 
 
 class Decoded(NamedTuple):

@@ -45,7 +45,7 @@ def find_changes(
         return
     try:
         old, new = decode(saved), decode(again)
-    except (msgspec.MsgspecError, TypeError, ValueError):
+    except msgspec.MsgspecError, TypeError, ValueError:
         yield Change(path, Kind.ALTERED)
     else:
         yield from _compare(old, new, path)

@@ -76,7 +76,7 @@ class Migration(NamedTuple):
     shape: type | None
 
     @classmethod
-    def of(cls, machine: type[StateMachine], which: str, version: int) -> "Migration | None":
+    def of(cls, machine: type[StateMachine], which: str, version: int) -> Migration | None:
         """Return the method with `from_version` or `to_version` for a version; None if there is none."""
         name = machine._spec.migrations.get((which, version))
         return None if name is None else cls(getattr(machine, name), _shape_in(getattr(machine, name)))
@@ -91,7 +91,7 @@ def _shape_in(method: Callable[..., None]) -> type | None:
     """Return the class in the annotation of `before`; None if there is none, or only for type checkers."""
     try:
         shape = method_hints(method).get("before")
-    except (NameError, AttributeError):
+    except NameError, AttributeError:
         return None
     return shape if isinstance(shape, type) and shape not in (Any, object, StateMachine) else None
 

@@ -115,10 +115,10 @@ class Keys(NamedTuple):
     earlier_keys_max: int
     encode_reply: Callable[..., bytes]
     encode_skip: Callable[[int, int], bytes]
-    clock: "ServiceClock"
+    clock: ServiceClock
 
 
-def keys_of(struct: type[msgspec.Struct], once: Once, shared: "Shared") -> Keys:
+def keys_of(struct: type[msgspec.Struct], once: Once, shared: Shared) -> Keys:
     """Return the keys of one of the `keyed_messages`."""
     ((cls, name, _),) = declared_requests(list(shared.machines))
     keys_max = min(once.keys_max or 2**63, 2**63)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
@@ -30,7 +30,7 @@ from sequencer.state_machine._table_types import KeptTable, Tables, TableType, t
 from sequencer.state_machine._timers import check_ahead, is_of_timers
 from sequencer.state_machine.exports import Export, Parent, read_export, write_export
 
-Outlines: TypeAlias = Mapping[tuple[TableType, bytes], tuple[Place, ...]]
+type Outlines = Mapping[tuple[TableType, bytes], tuple[Place, ...]]
 """Outlines of tables, by their type and the digest of their rows."""
 
 
@@ -174,7 +174,7 @@ class LoadedExport(Export, frozen=True, kw_only=True):
         tables = [one._replace(is_running=True) for one in self.own_tables]
         return b"".join(EncodedExport(self.header, self.body, tables, None))
 
-    def read_ahead(self, classes: Sequence[type[StateMachine]], before: Tables) -> "LoadedExport":
+    def read_ahead(self, classes: Sequence[type[StateMachine]], before: Tables) -> LoadedExport:
         """Return it with its tables converted for these classes, as far as that goes row by row.
 
         Args:

@@ -106,7 +106,7 @@ def _decode(codec: StateCodec, saved: KeptAttributes) -> StateMachine:
         raise MisuseError("it is a table only in this code or only in the snapshot", path=codec.path(name))
     try:
         return codec.decode(saved, is_whole=True)
-    except (MisuseError, MemoryError):
+    except MisuseError, MemoryError:
         raise
     except Exception as error:  # constructors of fields and enums, or the class's own `restore`
         why = f"its saved state cannot be restored ({describe_exception(error)})"

@@ -29,14 +29,12 @@ from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.messages import schema_of
 
 S = TypeVar("S", bound="StateMachine")
-Msg = TypeVar("Msg", bound=msgspec.Struct)
 Answer = TypeVar("Answer", bound=msgspec.Struct)
 TimerMethod = TypeVar(
     "TimerMethod", bound=Callable[[Any, Any, Context], None] | Callable[[Any, Context], None]
 )
 Before = TypeVar("Before")
 RowMethod = TypeVar("RowMethod", bound=Callable[[Any, Any], Any])
-Rule = TypeVar("Rule", bound=Callable[[Any], bool | None] | Callable[[Any, Moment], bool | None])
 
 _MARKS = "__sequencer_marks__"
 START = "@on_start"
@@ -141,7 +139,7 @@ class StateMachine:
         cls._spec = spec
 
 
-def handles(
+def handles[Msg: msgspec.Struct](
     message: type[Msg],
     *,
     once: timedelta | Literal[False] | None = None,
@@ -170,7 +168,7 @@ def handles(
     return _marker(Mark("handles", message, bad_input == "notice", keys))
 
 
-def validates(
+def validates[Msg: msgspec.Struct](
     message: type[Msg],
 ) -> Callable[[Callable[[S, Msg, Moment], None]], Callable[[S, Msg, Moment], None]]:
     """Mark the method that checks a message before any handler runs: `def method(self, message, moment) -> None`.
@@ -190,7 +188,7 @@ def on_timer(name: str) -> Callable[[TimerMethod], TimerMethod]:
     return _marker(Mark("on_timer", name))
 
 
-def on_start(method: Callable[[S, Context], None]) -> Callable[[S, Context], None]:
+def on_start[S: StateMachine](method: Callable[[S, Context], None]) -> Callable[[S, Context], None]:
     """Mark the method that runs once, before the first message: `def method(self, ctx) -> None`. It can set timers.
 
     It runs at the frame after the start of the service, or when the first version with such a method continues
@@ -199,7 +197,7 @@ def on_start(method: Callable[[S, Context], None]) -> Callable[[S, Context], Non
     return on_timer(START)(method)
 
 
-def answers(
+def answers[Msg: msgspec.Struct](
     query: type[Msg],
 ) -> Callable[[Callable[[S, Msg, Moment], Answer]], Callable[[S, Msg, Moment], Answer]]:
     """Mark the method that answers a query: `def method(self, query, moment) -> Reply`.
@@ -241,7 +239,9 @@ def migrates(
     return _marker(Mark("migrates", (*what, table) if table else what))
 
 
-def invariant(method: Rule) -> Rule:
+def invariant[Rule: Callable[[Any], bool | None] | Callable[[Any, Moment], bool | None]](
+    method: Rule,
+) -> Rule:
     """Mark a method that checks a rule of the state, such as "the balances add up": `def method(self) -> bool`.
 
     The rule is violated if the method returns False or raises an exception, so it may also use `assert` and return

@@ -29,7 +29,7 @@ class Random:
         """State of 64 bits; generators with equal states continue with equal numbers."""
 
     @classmethod
-    def of(cls, service: int, name: str) -> "Random":
+    def of(cls, service: int, name: str) -> Random:
         """Return the generator of a state machine, seeded with the id of its service and its own name."""
         seed = hashlib.blake2b(
             f"{service}/{name}".encode(), digest_size=8, person=b"sequencer-random"

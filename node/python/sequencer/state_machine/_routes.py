@@ -1,7 +1,7 @@
 """Maps the schema of an input to the methods that handle it; built once, when state machines are started."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeAlias, cast
+from typing import Any, NamedTuple, cast
 
 import msgspec
 from msgspec.msgpack import Decoder
@@ -15,9 +15,9 @@ from sequencer.state_machine._machine import StateMachine, check_methods
 from sequencer.state_machine._running_context import RunningContext
 from sequencer.state_machine.messages import Schema, check_fields, schema_of
 
-Decode: TypeAlias = Callable[[bytes], msgspec.Struct]
-Method: TypeAlias = Callable[[Any, RunningContext], Any]
-Call: TypeAlias = tuple[RunningContext, Method]
+type Decode = Callable[[bytes], msgspec.Struct]
+type Method = Callable[[Any, RunningContext], Any]
+type Call = tuple[RunningContext, Method]
 
 
 class Route(NamedTuple):

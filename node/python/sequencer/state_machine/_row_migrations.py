@@ -10,7 +10,7 @@ Invariant: each row passes its function exactly once. Functions always read the 
 
 import inspect
 from collections.abc import Mapping
-from typing import Final, NamedTuple, TypeAlias, get_args
+from typing import Final, NamedTuple, get_args
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -34,7 +34,7 @@ from sequencer.state_machine._table_conversion import read_ahead
 from sequencer.state_machine._table_types import KeptTable, RowFunction, tables_of
 from sequencer.state_machine.instances import NoFormError
 
-Lowered: TypeAlias = dict[RowFunction, KeptTable]
+type Lowered = dict[RowFunction, KeptTable]
 """For each function that leads down, the table when it was last converted, with the result as its `reading`."""
 
 

@@ -8,7 +8,6 @@ digests.
 import logging
 from collections import Counter
 from collections.abc import Callable
-from typing import TypeAlias
 
 import msgspec
 
@@ -38,11 +37,11 @@ from sequencer.state_machine.query_failures import failure_record
 _FAILURES_LOGGED = 64
 _LOG = logging.getLogger(__name__)
 
-NativeRoute: TypeAlias = tuple[int, int, Decode, FlatCodec | None, list[Call], list[Call], Keys | None]
+type NativeRoute = tuple[int, int, Decode, FlatCodec | None, list[Call], list[Call], Keys | None]
 """Schema id, version, decoder, flat codec, validators, handlers and keys."""
-TimerRoute: TypeAlias = tuple[int, Call, Callable[[bytes], object]]
+type TimerRoute = tuple[int, Call, Callable[[bytes], object]]
 """Kind of the timer, its method, and the decoder of its payload."""
-Kept: TypeAlias = tuple[list[KeptMachine], Callable[[], None]]
+type Kept = tuple[list[KeptMachine], Callable[[], None]]
 """Saved state machines, and the function that restores the rows of their timers."""
 
 

@@ -137,7 +137,7 @@ class RunningContext(MachineContext):
         try:
             # fault: invalid-output-is-committed
             decode = Decoder(struct).decode
-        except (TypeError, NameError, NotImplementedError):
+        except TypeError, NameError, NotImplementedError:
             # Only a strict epoch decodes outputs, and then gets this error.
             return *found, lambda _: Decoder(struct), None
         return *found, decode, flat_codec(struct)

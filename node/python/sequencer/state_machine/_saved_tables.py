@@ -56,7 +56,7 @@ class SavedTable(msgspec.Struct, frozen=True, array_like=True):
     """Empty in the encoded body; `unpack` sets it to a part of the bytes behind that."""
 
     @classmethod
-    def of(cls, entry: TableEntry) -> "SavedTable":
+    def of(cls, entry: TableEntry) -> SavedTable:
         """Describe a table."""
         table, rows = entry.table, entry.table.rows
         return cls(

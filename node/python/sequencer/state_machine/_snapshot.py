@@ -87,7 +87,7 @@ class SavedEpoch(msgspec.Struct, frozen=True, array_like=True):
     """Number of its rules if they are later than strict. Release 0.4.0 ignores this field."""
 
     @classmethod
-    def of(cls, values: Sequence[Any]) -> "SavedEpoch":
+    def of(cls, values: Sequence[Any]) -> SavedEpoch:
         """Create it from the values of the engine."""
         return cls(*values[:-1]).with_rules(Rules(values[-1]))
 
@@ -101,7 +101,7 @@ class SavedEpoch(msgspec.Struct, frozen=True, array_like=True):
         """Rules by which it is computed."""
         return Rules.read(self.later_rules or self.is_strict)
 
-    def with_rules(self, rules: Rules) -> "SavedEpoch":
+    def with_rules(self, rules: Rules) -> SavedEpoch:
         """Return it with other rules."""
         later = int(rules) if rules > Rules.STRICT else 0
         return msgspec.structs.replace(self, is_strict=rules >= Rules.STRICT, later_rules=later)

@@ -144,7 +144,7 @@ def _unrestored(rows: Rows, lowered: KeptTable, back: RowFunction) -> Rows:
     """Return the rows that differ after the way down and up. If the way up fails, it proves nothing."""
     try:
         return rows.changes_since(_migrated(lowered, back, []).rows)
-    except (MisuseError, msgspec.MsgspecError):
+    except MisuseError, msgspec.MsgspecError:
         return rows.copy()
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 from itertools import chain, islice
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias, get_args, get_origin
+from typing import Annotated, Any, Final, NamedTuple, get_args, get_origin
 from uuid import UUID
 from weakref import WeakKeyDictionary
 
@@ -50,15 +50,15 @@ class RowFunction(NamedTuple):
     """
 
     function: Callable[[Any, Any], Any]
-    source: "TableType"
-    target: "TableType"
-    back: "RowFunction | None" = None
+    source: TableType
+    target: TableType
+    back: RowFunction | None = None
 
 
 class Reading(NamedTuple):
     """The rows of a kept table, converted ahead of a switch; see `_table_conversion.read_ahead`."""
 
-    target: "TableType"
+    target: TableType
     rows: Rows | None
     """None if they keep their bytes."""
     lost: list[str]
@@ -81,13 +81,13 @@ class KeptTable(NamedTuple):
     rows: Rows
     description: str
     signature: int
-    own: "TableType | None" = None
+    own: TableType | None = None
     outline: tuple[Place, ...] = ()
     reading: Reading | None = None
     changes: tuple[Rows, ...] | None = None
     decoded_as: object = None
 
-    def copy(self) -> "KeptTable":
+    def copy(self) -> KeptTable:
         """Return it with other objects for its rows, so that links can be applied to these."""
         reading = self.reading
         if reading is not None and reading.rows is not None:
@@ -106,7 +106,7 @@ class KeptTable(NamedTuple):
         return encode({"rows": len(self.rows), "digest": self.rows.digest} if self.rows else {})
 
 
-Tables: TypeAlias = Mapping[tuple[str, str], KeptTable]
+type Tables = Mapping[tuple[str, str], KeptTable]
 """Tables by the names of state machine and attribute."""
 
 

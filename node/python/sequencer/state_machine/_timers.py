@@ -22,7 +22,7 @@ from contextlib import suppress
 from functools import cached_property
 from itertools import islice
 from operator import itemgetter
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.msgpack import Decoder
@@ -50,7 +50,7 @@ _NO_MSGPACK: Final = b"\xc1"
 _NUMBERS: Final = " by number"
 _SUM: Final = -1
 
-_Queued: TypeAlias = tuple[int, int, int, bytes]
+type _Queued = tuple[int, int, int, bytes]
 """Number, due time, kind and payload."""
 
 
@@ -98,7 +98,7 @@ class SavedTimers(NamedTuple):
     tables: Tables
 
     @classmethod
-    def of(cls, body: ExactBody, tables: Sequence[TableEntry]) -> "SavedTimers":
+    def of(cls, body: ExactBody, tables: Sequence[TableEntry]) -> SavedTimers:
         """Return the timers of an unpacked snapshot."""
         positions = {one.number: at for at, one in zip(body.timer_positions, body.timers, strict=False)}
         own = {(body.machines[it.machine].name, it.name): it.table for it in tables if is_of_timers(it.name)}
@@ -176,7 +176,7 @@ class _TimerTables:
         self.by_number: Table[int, _Entry] = _BY_NUMBER.make(by_number)
         self.anchor = anchor
 
-    def copy(self) -> "_TimerTables":
+    def copy(self) -> _TimerTables:
         return _TimerTables(self.by_due._rows(), self.by_number._rows(), self.anchor)
 
     def add(self, timers: Sequence[_Queued], positions: Mapping[int, int]) -> None:

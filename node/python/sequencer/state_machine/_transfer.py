@@ -12,7 +12,7 @@ Invariant: the result depends only on the state and the classes, so it is the sa
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -46,8 +46,6 @@ from sequencer.state_machine.exports import (
 )
 from sequencer.state_machine.versions import SEPARATE
 from sequencer.types import Position
-
-T = TypeVar("T")
 
 
 class ServiceState(NamedTuple):
@@ -342,7 +340,7 @@ def _shaped(migration: Migration | None, shape: type | None) -> Migration | None
     return migration if migration is None or shape is None else migration._replace(shape=shape)
 
 
-def _with_former(step: Callable[[type | None], T], former: Sequence[type[StateMachine]], name: str) -> T:
+def _with_former[T](step: Callable[[type | None], T], former: Sequence[type[StateMachine]], name: str) -> T:
     """Run a step with the declared `before`; if it fails, with the real state machine of that name, if there is one.
 
     Methods written for earlier releases need the real one. Trying the declared one first gives the same result as an

@@ -109,7 +109,7 @@ class EngineView:
         """Initialize the attributes of an engine that has not applied anything yet."""
         self._look()
 
-    def gauge(self) -> "_Gauge | None":
+    def gauge(self) -> _Gauge | None:
         """Measure the handlers from now on; None for a state machine in Rust that was built for release 0.2.0."""
         return self._native.gauge() if hasattr(self._native, "gauge") else None
 
@@ -140,7 +140,7 @@ class EngineView:
         """Known skips: see `sequencer.state_machine.skips`."""
         return frozenset(self._native.skips())
 
-    def begin_at(self, start: "ServiceStart") -> bool:
+    def begin_at(self, start: ServiceStart) -> bool:
         """Name the start of a service that was announced; return False if this state does not descend from there.
 
         Raises:

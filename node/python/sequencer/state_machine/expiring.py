@@ -13,15 +13,13 @@ their names and the name of this module.
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime, timedelta
-from typing import Generic, Protocol, Self, TypeVar
+from typing import Protocol, Self, TypeVar
 
 import msgspec
 
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine.log_time import duration_ns, to_ns
 
-K = TypeVar("K")
-V = TypeVar("V")
 W = TypeVar("W")
 
 _FREED_MAX = 8
@@ -64,7 +62,7 @@ def end_after(now_ns: int, keep: object, path: str) -> int:
     return min(now_ns + duration_ns(keep), END_MAX_NS)
 
 
-class ExpiringMap(msgspec.Struct, Generic[K, V]):
+class ExpiringMap[K, V](msgspec.Struct):
     """State that forgets its entries after a span of log time.
 
     Declare it with its types, as in `answers: ExpiringMap[str, Booked | Refused]`, and assign `ExpiringMap()` in
@@ -86,7 +84,7 @@ class ExpiringMap(msgspec.Struct, Generic[K, V]):
             deque([end_ns] * len(entries)),
         )
 
-    def converted(self, convert: Callable[[V], W]) -> "ExpiringMap[K, W]":
+    def converted(self, convert: Callable[[V], W]) -> ExpiringMap[K, W]:
         """Return a map with converted values and the same times of expiry, for a method marked with `migrates`."""
         entries = {key: (end_ns, convert(value)) for key, (end_ns, value) in self._entries.items()}
         return ExpiringMap(entries, deque(self._keys), deque(self._ends_ns))

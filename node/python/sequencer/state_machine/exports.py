@@ -15,7 +15,7 @@ that they do not know: the two versions of a switch may run different releases.
 import hashlib
 import struct
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, Generic, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -26,10 +26,9 @@ from sequencer.state_machine._errors import DamagedSnapshotError, HandoverError
 from sequencer.state_machine.inputs import Record
 from sequencer.types import Position
 
-K = TypeVar("K")
-Query: TypeAlias = tuple[int, int, bytes]
+type Query = tuple[int, int, bytes]
 """Schema id, schema version and payload of a query."""
-Language: TypeAlias = Literal["Python", "Rust"]
+type Language = Literal["Python", "Rust"]
 
 _HEAD: Final = struct.Struct("<8sII16s")
 _MAGIC: Final = b"seqexprt"
@@ -153,7 +152,7 @@ class Export(msgspec.Struct, frozen=True, kw_only=True):
         return f"version {version} cannot continue the state of version {self.version} at position {self.position}"
 
 
-class Continued(NamedTuple, Generic[K]):
+class Continued[K](NamedTuple):
     """Result of a conversion."""
 
     kernel: K

@@ -4,18 +4,15 @@ import sys
 from collections.abc import Callable, Iterable
 from datetime import date
 from types import FrameType, ModuleType
-from typing import TypeVar
 
 from sequencer.state_machine._guard import LeakError, install, unwatch, watch
-
-R = TypeVar("R")
 
 
 class ImpureError(Exception):
     """A function has used a clock, a random number, the environment, a file or a socket. The text names it."""
 
 
-def call_guarded(call: Callable[[], R], modules: Iterable[ModuleType]) -> R:
+def call_guarded[R](call: Callable[[], R], modules: Iterable[ModuleType]) -> R:
     """Return the result of a call.
 
     Args:

@@ -5,13 +5,13 @@ fields. Inputs are plain tuples to keep them cheap, because every message become
 """
 
 from enum import IntEnum, StrEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from sequencer._native import SERVICE_KINDS
 from sequencer._records._bodies import divergence_body, is_take_over
 from sequencer.types import FrameKind, Position
 
-Input: TypeAlias = tuple[int, int, int, int, int, int, int, int, int, int, bytes]
+type Input = tuple[int, int, int, int, int, int, int, int, int, int, bytes]
 """Position, end, timestamp in ns, kind, source id, source epoch, source sequence, schema id, schema version, cause,
 payload."""
 
@@ -39,7 +39,7 @@ KINDS_OF_SERVICE = SERVICE_KINDS
 KINDS = KINDS_OF_INPUT | KINDS_OF_SERVICE
 """Kinds of all frames that a kernel reads."""
 
-Record: TypeAlias = tuple[int, int, int, bytes]
+type Record = tuple[int, int, int, bytes]
 """One output: schema id, schema version, cause, payload. It equals `item[SCHEMA_ID:]` of the resulting input."""
 
 

@@ -27,7 +27,7 @@ def _unpack(value: object) -> object:
     if isinstance(value, msgspec.Raw):
         try:
             return msgspec.msgpack.decode(value)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return bytes(value)
     return repr(value)
 

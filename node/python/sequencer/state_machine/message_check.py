@@ -7,15 +7,13 @@ skip any other message, or read a default in place of a misspelt field.
 import dataclasses
 from collections.abc import Callable, Mapping
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from sequencer.errors import RejectedError
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine.time_zones import check_zones
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 _ENCODE: Final = msgspec.msgpack.Encoder().encode
 _FAULTS: Final = (msgspec.MsgspecError, TypeError, ValueError, ArithmeticError, RecursionError)
@@ -45,7 +43,7 @@ def encode_checked(message: msgspec.Struct) -> bytes:
     return payload
 
 
-def from_json(struct: type[S], text: bytes | str) -> S:
+def from_json[S: msgspec.Struct](struct: type[S], text: bytes | str) -> S:
     """Decode a message from JSON. Unlike `msgspec.json.decode`, it refuses a field that the class lacks.
 
     Raises:

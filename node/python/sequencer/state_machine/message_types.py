@@ -79,6 +79,6 @@ class MessageTypes:
             return repr(message)
         try:
             plain = msgspec.msgpack.decode(payload)
-        except (msgspec.MsgspecError, TypeError, ValueError, RecursionError):
+        except msgspec.MsgspecError, TypeError, ValueError, RecursionError:
             plain = payload
         return f"schema {schema_id} version {version}: {plain!r}"

@@ -20,7 +20,7 @@ from sequencer.state_machine._codec._field_types import find_in_type
 from sequencer.state_machine._errors import MisuseError
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
 SCHEMA_ID_MAX = 4095
 """Highest schema id that a cluster registers; `SCHEMA_ID_MAX` of sequencer-core."""
@@ -93,7 +93,9 @@ def _check_is_only_one(struct: type[msgspec.Struct], schema: int, version: int) 
             )
 
 
-def upcast(to: type[S], *, from_version: int) -> Callable[[Callable[[Old], S]], Callable[[Old], S]]:
+def upcast[S: msgspec.Struct](
+    to: type[S], *, from_version: int
+) -> Callable[[Callable[[Old], S]], Callable[[Old], S]]:
     """Mark the function that converts a message of an older version to the current version.
 
     The function takes one argument, annotated with the struct of the old version, and must be deterministic.
@@ -145,7 +147,7 @@ def schema_of(struct: type[msgspec.Struct], path: str) -> Schema:
     return found
 
 
-def message_classes(answer: "TypeForm[S]") -> dict[int, type[S]]:
+def message_classes[S: msgspec.Struct](answer: TypeForm[S]) -> dict[int, type[S]]:
     """Split the type of an expected answer into classes: one message class, or a union such as `Has | NotFound`.
 
     Returns:
@@ -157,7 +159,7 @@ def message_classes(answer: "TypeForm[S]") -> dict[int, type[S]]:
     return {schema_of(struct, _name_of(struct)).schema_id: struct for struct in classes_in(answer)}
 
 
-def classes_in(messages: "TypeForm[S]") -> tuple[type[S], ...]:
+def classes_in[S: msgspec.Struct](messages: TypeForm[S]) -> tuple[type[S], ...]:
     """Return the members of a union, or the one class that is given."""
     form: Any = messages
     return get_args(form) if get_origin(form) in (Union, UnionType) else (form,)

@@ -8,7 +8,7 @@ A `Reply` has no schema either. Like a notice, it is for the caller alone, and a
 Nor does it compare an `Origin`, which is for readers.
 """
 
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Final, Literal, TypeVar, cast
 
 import msgspec
 
@@ -19,7 +19,7 @@ from sequencer.state_machine.query_failures import NO_SCHEMA
 from sequencer.types import Position
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
 A = TypeVar("A", bound=msgspec.Struct)
 
@@ -75,11 +75,11 @@ class TimerNotice(msgspec.Struct, frozen=True, tag="timer_skipped"):
     """Id of the timer."""
 
 
-Content: TypeAlias = tuple[int, int, bytes]
+type Content = tuple[int, int, bytes]
 """Schema id, schema version and payload."""
 
 
-ReplyState: TypeAlias = Literal["answered", "in_progress", "key_reused", "key_missing", "too_many_keys"]
+type ReplyState = Literal["answered", "in_progress", "key_reused", "key_missing", "too_many_keys"]
 
 
 class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=False):
@@ -98,7 +98,7 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
     is_late: bool = False
     wait_s: int = 0
 
-    def decode(self, answers: "TypeForm[A]") -> A | None:
+    def decode(self, answers: TypeForm[A]) -> A | None:
         """Return the answer if it has one of these classes, such as `Booked | Refused`; otherwise None."""
         schema_id, version, payload = self.answer or (0, 0, b"")
         if (struct := message_classes(answers).get(schema_id)) is None:

@@ -7,7 +7,7 @@ import hashlib
 from collections.abc import Iterator
 from datetime import datetime
 from functools import cache
-from typing import TYPE_CHECKING, Annotated, Any, Final, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
 from msgspec.msgpack import encode
@@ -19,13 +19,12 @@ from sequencer.state_machine.tables import BaseTable
 if TYPE_CHECKING:
     from sequencer.state_machine._context import Context
 
-A = TypeVar("A")
 
 ANSWER_BYTES_MAX: Final = 512 << 10
 """Unlike the limit of the log, this is the same everywhere, so a service may refuse the request and go on."""
 NAME_LENGTH_MAX: Final = 255
 ROW_TYPES: Final = tuple[int, str, str], bytes
-Name: TypeAlias = Annotated[str, msgspec.Meta(max_length=NAME_LENGTH_MAX)]
+Name = Annotated[str, msgspec.Meta(max_length=NAME_LENGTH_MAX)]
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -56,12 +55,12 @@ def request_field(message: type[msgspec.Struct]) -> str:
     """Return the name of a message's first field of the type `Request`; empty if it has none."""
     try:
         return next((one.name for one in msgspec.structs.fields(message) if one.type is Request), "")
-    except (NameError, TypeError):
+    except NameError, TypeError:
         # Whoever decodes the class reports this.
         return ""
 
 
-class Requests(BaseTable, Generic[A]):
+class Requests[A](BaseTable):
     """State that keeps the keys and the answers of the messages whose handlers have `once`.
 
     Declare it with the classes of the answers, as in `requests: Requests[Booked | Refused]`. A service has at most one.
@@ -70,7 +69,7 @@ class Requests(BaseTable, Generic[A]):
     def __init__(self) -> None:
         self._carried = ()
 
-    def answer(self, request: Request, answer: A, ctx: "Context") -> None:
+    def answer(self, request: Request, answer: A, ctx: Context) -> None:
         """Emit a message, and make it the answer to a request and to all its repeats.
 
         Call it in the handler of the request, or in any later handler or timer. The caller waits until then. A request

@@ -26,7 +26,7 @@ def state_differences(found: Mapping[str, bytes], expected: Mapping[str, bytes])
 def _decode(part: bytes | None) -> object:
     try:
         return _MISSING if part is None else msgspec.msgpack.decode(part)
-    except (msgspec.MsgspecError, TypeError):
+    except msgspec.MsgspecError, TypeError:
         # Without its types, a dict whose keys are structs cannot be decoded. The other attributes still can.
         try:
             attributes = msgspec.msgpack.decode(part or b"", type=dict[str, msgspec.Raw])

@@ -12,7 +12,7 @@ import reprlib
 from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
 from datetime import UTC, datetime, timedelta
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from sequencer._decimals import describe_long_decimal
 from sequencer._native import TableCore, TableMapping
@@ -34,12 +34,12 @@ _SHOWN = 5
 class BaseTable(TableCore):
     """What both kinds of tables share. The native class calls the methods that return errors."""
 
-    _type: "TableType | None" = None
+    _type: TableType | None = None
     _carried: Iterable[tuple[Any, Any, int]] | None = None
     """Key, value and end of the rows for an assignment; None once they are taken."""
 
     @property
-    def _declared(self) -> "TableType":
+    def _declared(self) -> TableType:
         if self._type is None:
             raise self._unbound_error()
         return self._type
@@ -95,7 +95,7 @@ class BaseTable(TableCore):
         if isinstance(one, datetime) and isinstance(other, datetime) and one.utcoffset() is not None:
             return other.utcoffset() is not None and one.astimezone(UTC) == other.astimezone(UTC)
         if isinstance(one, tuple) and isinstance(other, tuple):
-            return len(one) == len(other) and all(map(self._is_alike, one, other))
+            return len(one) == len(other) and all(map(self._is_alike, one, other, strict=True))
         if type(one) is type(other) and (names := field_names(type(one))) is not None:
             return all(self._is_alike(getattr(one, name), getattr(other, name)) for name in names)
         return bool(one == other)
@@ -198,7 +198,7 @@ class _Values(ValuesView[V]):
         return (value for _, value in self._mapping.range())
 
 
-class ExpiringTable(BaseTable, Generic[K, V]):
+class ExpiringTable[K, V](BaseTable):
     """A table that forgets its rows after a span of log time, such as the answers to recent requests by their keys.
 
     Declare it with its types, as in `answers: ExpiringTable[str, Booked | Refused]`. It begins empty, and has the keys
@@ -219,7 +219,7 @@ class ExpiringTable(BaseTable, Generic[K, V]):
         made._carried = ((key, value, end_ns) for key, value in entries.items())
         return made
 
-    def converted(self, convert: Callable[[V], W]) -> "ExpiringTable[K, W]":
+    def converted(self, convert: Callable[[V], W]) -> ExpiringTable[K, W]:
         """Return the rows with converted values and the same times of expiry, for such an assignment."""
         made, decode = ExpiringTable[K, W](), self._declared.rows.decode
         made._carried = ((key, convert(decode(data)), end_ns) for key, data, end_ns in self._scan())

@@ -29,12 +29,12 @@ class LogVersion(NamedTuple):
     """Version whose replicas run that code; differs from `version` after a return."""
 
     @classmethod
-    def of(cls, version: int) -> "LogVersion":
+    def of(cls, version: int) -> LogVersion:
         """Return a version that runs its own code."""
         return cls(version, version)
 
     @classmethod
-    def read(cls, number: int) -> "LogVersion":
+    def read(cls, number: int) -> LogVersion:
         """Decode the number of a version in the log."""
         return cls(*decode_version(number))
 

@@ -1,7 +1,7 @@
 """Finds the answer to a call among the frames that have followed its message in a `MemoryLog`."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -15,16 +15,14 @@ from sequencer.testing._service import TestedService, read_answer
 from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
-
-R = TypeVar("R", bound=msgspec.Struct)
+    from typing import TypeForm
 
 
-def find_answer(
+def find_answer[R: msgspec.Struct](
     frames: Sequence[LoggedFrame],
     services: Sequence[TestedService],
     message: msgspec.Struct,
-    answer: "TypeForm[R]",
+    answer: TypeForm[R],
     where: Callable[[R], bool] | None,
     names: Mapping[int, str],
 ) -> R:

@@ -45,7 +45,7 @@ def extremes_of(example: msgspec.Struct) -> Iterator[msgspec.Struct]:
             if field and (request := getattr(one, field)).key:
                 variant = replace(one, **{field: replace(request, key=f"{number}-{request.key}")})
             encode_checked(variant)
-        except (RejectedError, ValueError, TypeError):
+        except RejectedError, ValueError, TypeError:
             continue
         yield variant
 
@@ -90,7 +90,7 @@ def _vary_fields(value: msgspec.Struct, kind: inspect.StructType) -> Iterator[ms
         for one in (*_vary(values[field.name], field.type), *twins):
             try:
                 yield replace(value, **{field.name: one})
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 continue
 
 

@@ -42,7 +42,7 @@ from sequencer.testing._service_ids import ServiceIds
 from sequencer.types import FrameKind, Position, QueryAnswer, service_id
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
 START_NS = 1_750_000_000_000_000_000
 """Default start time of a log, in ns since the Unix epoch: in June 2025."""
@@ -261,7 +261,7 @@ class MemoryLog(MemoryLeader):
         self,
         service: TestedService,
         message: msgspec.Struct,
-        answer: "TypeForm[R]",
+        answer: TypeForm[R],
         *,
         through: Sequence[TestedService] = (),
         where: Callable[[R], bool] | None = None,
@@ -318,7 +318,7 @@ class MemoryLog(MemoryLeader):
         self._settle()
         return at
 
-    def ask(self, service: TestedService, query: msgspec.Struct, reply: "TypeForm[R]") -> R:
+    def ask(self, service: TestedService, query: msgspec.Struct, reply: TypeForm[R]) -> R:
         """Append a sequenced query to the log, and return its answer.
 
         Args:
@@ -355,7 +355,7 @@ class MemoryLog(MemoryLeader):
             raise RejectedError(text, kind="query_failed")
         return read_answer(service, what, reply, (schema_id, version, content))
 
-    def query(self, service: TestedService, query: msgspec.Struct, reply: "TypeForm[R]") -> QueryAnswer[R]:
+    def query(self, service: TestedService, query: msgspec.Struct, reply: TypeForm[R]) -> QueryAnswer[R]:
         """Query a service without a trace in the log, like `Client.query`. All replicas must give the same answer.
 
         Args:

@@ -8,7 +8,6 @@ import sys
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
-from typing import TypeVar
 
 from sequencer._project import (
     PROJECT_FILE,
@@ -27,8 +26,6 @@ from sequencer.reader.config import make_reader
 from sequencer.state_machine import StateMachine
 from sequencer.state_machine.instances import look_up
 from sequencer.state_machine.lint import lint_warning
-
-_C = TypeVar("_C", StateMachine, Reader)
 
 
 class ProjectCode:
@@ -81,7 +78,7 @@ def lint_if_listed(cls: type) -> str:
     return ""
 
 
-def _load(entry: Entry, entrypoint: str, base: type[_C]) -> type[_C]:
+def _load[C: (StateMachine, Reader)](entry: Entry, entrypoint: str, base: type[C]) -> type[C]:
     module, _, name = entrypoint.partition(":")
     found = getattr(importlib.import_module(module), name, None)
     if not (isinstance(found, type) and issubclass(found, base)):

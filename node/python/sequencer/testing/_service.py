@@ -11,12 +11,11 @@ from sequencer.testing._replicas import Replicas
 from sequencer.types import FrameKind
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
     from sequencer.testing._log import MemoryLog
 
 M = TypeVar("M", bound=StateMachine)
-R = TypeVar("R", bound=msgspec.Struct)
 
 
 class TestedService:
@@ -29,7 +28,7 @@ class TestedService:
 
     __test__ = False  # pytest collects classes whose names begin with `Test`
 
-    def __init__(self, log: "MemoryLog", replicas: Replicas, continues: Replicas | None = None) -> None:
+    def __init__(self, log: MemoryLog, replicas: Replicas, continues: Replicas | None = None) -> None:
         self._log = log
         self._replicas = replicas
         self._taken = 0
@@ -81,7 +80,9 @@ class TestedService:
         self._log._restart(self._replicas)
 
 
-def read_answer(service: TestedService, what: str, reply: "TypeForm[R]", answer: tuple[int, int, bytes]) -> R:
+def read_answer[R: msgspec.Struct](
+    service: TestedService, what: str, reply: TypeForm[R], answer: tuple[int, int, bytes]
+) -> R:
     """Decode an answer: schema id, schema version, payload."""
     schema_id, version, payload = answer
     wanted = message_classes(reply).get(schema_id)

@@ -48,7 +48,7 @@ def read_report(offer: OfferReport) -> ReplicaReport | None:
     """Decode the report of a replica; None if it has sent none that this release can read."""
     try:
         return msgspec.json.decode(offer.data or b"", type=ReplicaReport)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None
 
 

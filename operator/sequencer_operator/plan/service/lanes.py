@@ -81,7 +81,7 @@ def read_code(found: JsonObject, spec: StateMachineServiceSpec) -> JsonObject | 
     try:
         code = json.loads((found["metadata"].get("annotations") or {}).get(CODE_ANNOTATION, ""))
         return code_fields(with_code(spec, code))
-    except (ValueError, TypeError, ValidationError):
+    except ValueError, TypeError, ValidationError:
         return None
 
 

@@ -179,7 +179,7 @@ pub(crate) fn counter(file: &File, name: &str) -> u64 {
     let mut bytes = vec![0; 16 << 10];
     let length = file.read_at(&mut bytes, 0).expect("it is mapped, and readable");
     let count = u32::from_le_bytes(bytes[12..16].try_into().expect("4 bytes")) as usize;
-    let names = bytes[64..length].chunks_exact(48).take(count);
+    let names = bytes[64..length].as_chunks::<48>().0.iter().take(count);
     let index = names
         .map(|field| field.split(|byte| *byte == 0).next().expect("a name"))
         .position(|found| found == name.as_bytes())

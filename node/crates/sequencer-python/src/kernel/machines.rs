@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use pyo3::exceptions::{PyException, PyRuntimeError, PyUnicodeDecodeError};
-use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyType};
 use sequencer_service::{
@@ -132,16 +131,7 @@ fn call<'py>(
     outbox: &mut Outbox,
 ) -> PyResult<Bound<'py, PyAny>> {
     let context = context.bind(py);
-    within(context, head, outbox, || {
-        // The stable ABI of Python 3.11 has no other call without a tuple of arguments.
-        let end = std::ptr::null_mut::<ffi::PyObject>();
-        // SAFETY: all objects are alive, and null ends the arguments. The result is a new reference, or null with an error.
-        unsafe {
-            let result =
-                ffi::PyObject_CallFunctionObjArgs(method.as_ptr(), input.as_ptr(), context.as_ptr(), end);
-            Bound::from_owned_ptr_or_err(py, result)
-        }
-    })
+    within(context, head, outbox, || method.bind(py).call1((input, context)))
 }
 
 impl Machines {

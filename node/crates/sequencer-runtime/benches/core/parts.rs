@@ -42,7 +42,7 @@ fn encode_batch(into: &mut [u8], payload: &[u8]) {
         schema_version: 1,
         epoch: 0,
     };
-    for frame in into.chunks_exact_mut(frame_bytes(PAYLOAD_BYTES)) {
+    for frame in into.as_chunks_mut::<{ frame_bytes(PAYLOAD_BYTES) }>().0 {
         fields.source_sequence += 1;
         encode_frame(frame, Position(fields.source_sequence * 8), Term(1), &fields, payload)
             .expect("there is room");

@@ -134,7 +134,7 @@ pub fn parse_uuid(text: &str) -> Option<[u8; 16]> {
         text.chars().filter(|c| *c != '-').map(|c| c.to_digit(16).map(|digit| digit as u8)).collect();
     let digits = digits.filter(|digits| digits.len() == 32)?;
     let mut bytes = [0; 16];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
         *byte = pair[0] << 4 | pair[1];
     }
     Some(bytes)

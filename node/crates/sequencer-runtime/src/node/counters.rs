@@ -151,7 +151,7 @@ impl File {
 
     fn write(&mut self, values: &[AtomicU64]) {
         let Some(map) = &mut self.map else { return };
-        for (place, value) in map[self.values_at..].chunks_exact_mut(8).zip(values) {
+        for (place, value) in map[self.values_at..].as_chunks_mut::<8>().0.iter_mut().zip(values) {
             // SAFETY: the slot has 8 bytes in the map. Its address is a multiple of 8, because the map begins at a page. This process accesses it only here.
             let place = unsafe { AtomicU64::from_ptr(place.as_mut_ptr().cast()) };
             place.store(value.load(Ordering::Relaxed).to_le(), Ordering::Relaxed);
@@ -173,8 +173,8 @@ mod tests {
             let start = Instant::now();
             loop {
                 let bytes = std::fs::read(directory.path().join(COUNTERS_FILE)).expect("it is there");
-                let figures = bytes[HEAD_BYTES + 2 * NAME_BYTES..].chunks_exact(8);
-                let figures = figures.map(|bytes| u64::from_le_bytes(bytes.try_into().expect("8 bytes")));
+                let figures = bytes[HEAD_BYTES + 2 * NAME_BYTES..].as_chunks::<8>().0.iter();
+                let figures = figures.map(|bytes| u64::from_le_bytes(*bytes));
                 if figures.eq(expected) {
                     return;
                 }

@@ -147,7 +147,7 @@ impl<'a> Layout<'a> for Membership {
         source.exactly(Self::FIXED + count * MEMBER_BYTES)?;
         let mut members = Members::new();
         let mut last = NodeId(0);
-        for (index, bytes) in source.bytes[Self::FIXED..].chunks_exact(MEMBER_BYTES).enumerate() {
+        for (index, bytes) in source.bytes[Self::FIXED..].as_chunks::<MEMBER_BYTES>().0.iter().enumerate() {
             let id = NodeId(u32_at(bytes, 0));
             source.require(id > last && id < next_id, "member id", u64::from(id.0))?;
             last = id;
@@ -171,7 +171,7 @@ impl<'a> Layout<'a> for Membership {
     fn write(&self, into: &mut [u8]) {
         put(into, 0, self.next_id.0.to_le_bytes());
         put(into, 4, (self.members.len() as u32).to_le_bytes());
-        let places = into[Self::FIXED..].chunks_exact_mut(MEMBER_BYTES);
+        let places = into[Self::FIXED..].as_chunks_mut::<MEMBER_BYTES>().0.iter_mut();
         for (member, into) in self.members.as_slice().iter().zip(places) {
             put(into, 0, member.id.0.to_le_bytes());
             put(into, 4, [member.role as u8, 0, 0, 0]);

@@ -23,7 +23,7 @@ body! {
 impl<'a> Expectation<'a> {
     /// Returns id and name of each service. A name that is missing is empty.
     pub fn services(&self) -> impl Iterator<Item = (u32, &'a str)> + use<'a> {
-        let ids = self.ids.chunks_exact(4).map(|id| crate::bytes::u32_at(id, 0));
+        let ids = self.ids.as_chunks::<4>().0.iter().map(|id| crate::bytes::u32_at(id, 0));
         let names = self.names.0.splitn(ids.len(), ',').chain(std::iter::repeat(""));
         ids.zip(names)
     }

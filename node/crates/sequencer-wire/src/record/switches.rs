@@ -90,7 +90,7 @@ impl SchemaLimit {
 
     /// Decodes a list of limits.
     pub fn read_all(bytes: &[u8]) -> impl Iterator<Item = Self> {
-        bytes.chunks_exact(Self::BYTES).map(|it| Self {
+        bytes.as_chunks::<{ Self::BYTES }>().0.iter().map(|it| Self {
             id: u16_at(it, 0),
             version: u16_at(it, 2),
             lowered_from: u16_at(it, 4),

@@ -53,7 +53,7 @@ def encrypt(
         raise Problem("objects_unread", text, {"objects": left}, (step,)).error(FailedError)
 
 
-def _print_result(one: "Encrypted") -> None:
+def _print_result(one: Encrypted) -> None:
     for error in one.errors:
         print_text(error)
     form = "as plain text" if one.key == "plain" else f"with the key {one.key}"

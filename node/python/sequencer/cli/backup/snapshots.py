@@ -28,7 +28,7 @@ ServiceNameArgument = Annotated[
 ]
 
 
-def snapshot_record(copy: "SnapshotCopy") -> dict[str, Any]:
+def snapshot_record(copy: SnapshotCopy) -> dict[str, Any]:
     """Return what `-o json` prints of a snapshot."""
     facts = {"error": copy.error} if copy.snapshot is None else msgspec.to_builtins(copy.snapshot)
     return {**facts, "store": copy.store}
@@ -55,7 +55,7 @@ def list_snapshots(
         print_text(f"No snapshots{'' if cluster is None else f' of cluster {cluster}'} in {stores}.")
 
 
-def _cells(copy: "SnapshotCopy") -> tuple[object, ...]:
+def _cells(copy: SnapshotCopy) -> tuple[object, ...]:
     if (found := copy.snapshot) is None:
         return "?", "", "", "", "", copy.error
     age_s = max(0, round((datetime.now(UTC) - found.stored_at).total_seconds()))

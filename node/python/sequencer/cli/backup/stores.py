@@ -97,7 +97,7 @@ def directory_cluster(options: ConnectionOptions) -> str | None:
     return cluster_uuid(read_local_cluster(Path(directory)).cluster)
 
 
-def require_log(stores: "BackupStores", cluster: str | None, found: Iterable[tuple[str, str]]) -> None:
+def require_log(stores: BackupStores, cluster: str | None, found: Iterable[tuple[str, str]]) -> None:
     """Refuse to pass a check of all stored clusters if a store lacks the one that the command is for.
 
     Args:
@@ -115,7 +115,7 @@ def require_log(stores: "BackupStores", cluster: str | None, found: Iterable[tup
 
 def open_stores(
     options: ConnectionOptions, *, changes: bool = False, skipped: Collection[str] = ()
-) -> "BackupStores":
+) -> BackupStores:
     """Open the selected stores, whichever stored cluster --cluster names.
 
     Args:

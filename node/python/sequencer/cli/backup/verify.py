@@ -62,7 +62,7 @@ def status(options: ConnectionOptions, output: ItemsOption = Output.TEXT) -> Non
     require_log(stores, expected, ((one.store, one.cluster) for one in found))
 
 
-def _print_summaries(found: "list[Summary]") -> None:
+def _print_summaries(found: list[Summary]) -> None:
     for one in found:
         print_text(f"Cluster {one.cluster} in {one.store}:")
         if one.restored_from is not None:
@@ -93,7 +93,7 @@ def _print_summaries(found: "list[Summary]") -> None:
                 _print_window("    alone, it ", service.window)
 
 
-def _print_window(start: str, ranges: "Sequence[RestorableRange]") -> None:
+def _print_window(start: str, ranges: Sequence[RestorableRange]) -> None:
     from sequencer.backup import write_time
 
     for before, points in zip((None, *ranges), ranges, strict=False):
@@ -102,7 +102,7 @@ def _print_window(start: str, ranges: "Sequence[RestorableRange]") -> None:
         print_text(f"{start}can be restored to {points}")
 
 
-def _replay(service: "ServiceWindow") -> str:
+def _replay(service: ServiceWindow) -> str:
     if service.replay_from is None:
         return "its newest state would be lost"
     since = "" if service.replay_since is None else f" ({service.replay_since:%Y-%m-%d %H:%M} UTC)"
@@ -179,7 +179,7 @@ def verify(
         print_text(f"Intact snapshots: {len(found.snapshots)}. {rest}{f' Gaps: {gaps}.' if gaps else ''}")
 
 
-def _repair(options: ConnectionOptions, stores: "BackupStores", cluster: str | None, output: Output) -> None:
+def _repair(options: ConnectionOptions, stores: BackupStores, cluster: str | None, output: Output) -> None:
     from sequencer.archiving import NodeLog
 
     nodes = {}
@@ -209,13 +209,13 @@ def _repair(options: ConnectionOptions, stores: "BackupStores", cluster: str | N
             print_text(f"Stored again in {one.store}: {one.repaired} of {one.cluster}")
 
 
-def _repair_advice(found: "Verification", *, has_tried: bool) -> str:
+def _repair_advice(found: Verification, *, has_tried: bool) -> str:
     if has_tried or not any([one.error for one in found.snapshots] + [one.error for one in found.logs]):
         return ""
     return "Before you delete anything, try --repair, with a --store for each store."
 
 
-def _print_checks(found: "Verification") -> None:
+def _print_checks(found: Verification) -> None:
     for copy in found.snapshots:
         if copy.error is not None:
             print_text(copy.error)
@@ -252,7 +252,7 @@ def _print_checks(found: "Verification") -> None:
             )
 
 
-def _failures(found: "Verification", name: str | None, cluster: str | None) -> Problem:
+def _failures(found: Verification, name: str | None, cluster: str | None) -> Problem:
     failures = []
     if damaged := sum(one.error is not None for one in found.snapshots):
         failures.append(

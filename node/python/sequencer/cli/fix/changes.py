@@ -151,7 +151,7 @@ def _selected(names: list[str] | None, *, is_all: bool) -> list[str] | None:
     return names or None
 
 
-def _confirm_reset(seen: "SessionStatus", group: tuple[str, ...]) -> None:
+def _confirm_reset(seen: SessionStatus, group: tuple[str, ...]) -> None:
     print_note(
         f"The next numbers of {seen.name} are {seen.next_in} in and {seen.next_out} out. After a reset, no message "
         "with a lower number is resent. "
@@ -175,7 +175,7 @@ def _confirm_reset(seen: "SessionStatus", group: tuple[str, ...]) -> None:
         raise Problem("not_confirmed", text, {"session": seen.name}, (step,)).error(FailedError)
 
 
-def _print(done: "SessionChange", output: Output, changed: str, unchanged: str) -> None:
+def _print(done: SessionChange, output: Output, changed: str, unchanged: str) -> None:
     if output is Output.JSON:
         print_json({"ok": True, "changed": done.changed, "status": done.status})
         return

@@ -166,7 +166,7 @@ def log(
         print_note(f"These are the newest {_LAST}. For more, use --last or --state.")
 
 
-def _noting_gaps(messages: "Iterable[LoggedMessage]", gaps: list[str]) -> "Iterator[LoggedMessage]":
+def _noting_gaps(messages: Iterable[LoggedMessage], gaps: list[str]) -> Iterator[LoggedMessage]:
     for one in messages:
         if not one.time_ns:
             gaps.append(one.text)
@@ -174,15 +174,15 @@ def _noting_gaps(messages: "Iterable[LoggedMessage]", gaps: list[str]) -> "Itera
 
 
 def _read_stored(
-    options: ConnectionOptions, group: str, name: str, wanted: "MessageFilter", *, previous: bool
-) -> "Iterable[LoggedMessage]":
+    options: ConnectionOptions, group: str, name: str, wanted: MessageFilter, *, previous: bool
+) -> Iterable[LoggedMessage]:
     from sequencer.fix._history import read_stored
 
     cluster = options.cluster or options.admin().resolved().cluster
     return read_stored(options.stores(), cluster, group, name, wanted, previous=previous)
 
 
-def _line(message: "LoggedMessage") -> str:
+def _line(message: LoggedMessage) -> str:
     # The SDK loads slowly, and other commands do not need it.
     from sequencer.state_machine.log_time import to_datetime
 

@@ -33,7 +33,7 @@ class GroupOptions:
         ),
     ] = 10.0
 
-    def admin(self, options: ConnectionOptions, *, changes: bool = False) -> "FixAdmin":
+    def admin(self, options: ConnectionOptions, *, changes: bool = False) -> FixAdmin:
         """Return the administration of the selected group. `changes` is as for `ConnectionOptions.admin`."""
         from sequencer.fix import FixAdmin
 

@@ -54,7 +54,7 @@ def sessions(
         print_text("", *remarks)
 
 
-def _row(one: "SessionStatus") -> tuple[object, ...]:
+def _row(one: SessionStatus) -> tuple[object, ...]:
     states = {
         "in doubt": one.doubt,
         "held": one.held_by,
@@ -70,7 +70,7 @@ def _row(one: "SessionStatus") -> tuple[object, ...]:
     return one.name, one.account, state, one.address or "-", one.next_in, next_out, unsent, one.mapping, ends
 
 
-def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
+def _remarks(status: GatewayStatus, flags: str) -> Iterator[str]:
     if status.config_trouble:
         yield f"The gateway keeps its earlier configuration. {status.config_trouble}"
     for name, why in status.ignored.items():

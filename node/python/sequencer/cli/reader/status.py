@@ -65,7 +65,7 @@ def unknown_reader_lines(readers: Iterable[ReaderHealth]) -> Iterator[tuple[str,
     return unknown_lines((f"reader {one.name}", one.why_unknown) for one in readers if one.why_unknown)
 
 
-def reader_table(readers: Iterable[ReaderHealth]) -> "Table":
+def reader_table(readers: Iterable[ReaderHealth]) -> Table:
     """Return a table with one row for each reader."""
     rows = [
         (

@@ -89,7 +89,7 @@ class CanaryOptions(ReplicaOptions):
         ),
     ] = None
 
-    def canary(self, name: str, *, changes: bool) -> "Canary":
+    def canary(self, name: str, *, changes: bool) -> Canary:
         """Return the selected replicas; `changes` is as for `admin`."""
         return self.service(name, changes=changes).canary(self.version, states=self.state or ())
 
@@ -161,7 +161,7 @@ class GateOptions:
         ),
     ] = False
 
-    def gates(self) -> "Gates":
+    def gates(self) -> Gates:
         """Return the conditions."""
         from sequencer.canary import Gates
 
@@ -374,11 +374,11 @@ def abort(*, name: NameArgument, options: CanaryOptions, output: RefusableOption
 
 
 @contextmanager
-def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator[Callable[["Switch"], None]]:
+def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator[Callable[[Switch], None]]:
     """Yield the callback for `on_progress`. As text, a switch is printed only once it has happened."""
     from sequencer.admin import UnmetConditionsError
 
-    def as_text(switch: "Switch") -> list[str]:
+    def as_text(switch: Switch) -> list[str]:
         where = f"from position {switch.start} on, in epoch {switch.epoch}"
         if switch.is_answering:
             ended = [] if switch.end is None else [describe_end(switch.end)]

@@ -16,7 +16,7 @@ _METHODS = {"transfer": ", to export, transfer and convert the state", "in_proce
 _COUNTS = ("replica", "message", "compared", "different", "expected")
 
 
-def print_findings(name: str, found: "CanaryStatus") -> None:
+def print_findings(name: str, found: CanaryStatus) -> None:
     """Print the counts of each replica, and what the switch would do."""
     continues = next((one.continues for one in found.replicas), 0)
     how = f" It continues the state of version {continues}." if continues else ""
@@ -35,7 +35,7 @@ def print_findings(name: str, found: "CanaryStatus") -> None:
         print_text(line)
 
 
-def describe_switch(verdict: "Verdict") -> Iterator[str]:
+def describe_switch(verdict: Verdict) -> Iterator[str]:
     """Yield sentences about the pause and the losses of a switch."""
     if verdict.is_halted:
         yield f"Version {verdict.continues} has halted. This version would continue in front of that message."
@@ -50,7 +50,7 @@ def describe_switch(verdict: "Verdict") -> Iterator[str]:
         yield f"It would drop {', '.join(verdict.lost)}."
 
 
-def describe_mismatch(mismatch: "Mismatch") -> Iterator[str]:
+def describe_mismatch(mismatch: Mismatch) -> Iterator[str]:
     """Yield the lines for an attribute or a query that differs."""
     from sequencer.cli.replay_report import describe_answer
 
@@ -65,7 +65,7 @@ def _duration(seconds: float) -> str:
     return f"{seconds:.1f} s" if seconds >= 1 else f"{seconds * 1000:.1f} ms"
 
 
-def _row(report: "CanaryReport") -> tuple[object, ...]:
+def _row(report: CanaryReport) -> tuple[object, ...]:
     p99 = "" if report.p99_us is None else "{:.0f}/{:.0f} µs".format(*report.p99_us)
     switch = "" if report.rehearsal is None else _duration(report.rehearsal.seconds)
     return (

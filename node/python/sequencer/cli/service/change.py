@@ -147,10 +147,10 @@ def take_over(
     Example: sequencer service take-over ledger
     """
 
-    def as_json(done: "TakeOver") -> dict[str, object]:
+    def as_json(done: TakeOver) -> dict[str, object]:
         return {**done.request.as_json(), "end": None if done.end is None else done.end.position}
 
-    def as_text(done: "TakeOver") -> list[str]:
+    def as_text(done: TakeOver) -> list[str]:
         first = f"{name}: the log leaves the rest of the previous epoch to the promoted version."
         return _describe_wait(name, done) or [first]
 
@@ -208,7 +208,7 @@ def resume(
     _print(done, f"Service {name} goes on. Correct its state now.", output)
 
 
-def _describe_skip(options: ServiceOptions, service: "Service", position: int, timer: int | None) -> str:
+def _describe_skip(options: ServiceOptions, service: Service, position: int, timer: int | None) -> str:
     """Say what a skip drops, as far as the cluster tells."""
     what = f"the message at {position}" if timer is None else f"the firing of timer {timer} at {position}"
     text = f"Replicas of {service.name} skip {what} if they fail at it."
@@ -250,14 +250,14 @@ def snapshot(
     # The default store of a local cluster does not count: the user asks for the wait by naming stores.
     stores = options.selection.settings.stores if wait else ()
 
-    def as_json(found: "ServiceSnapshot") -> dict[str, object]:
+    def as_json(found: ServiceSnapshot) -> dict[str, object]:
         digest = None if found.digest is None else f"{found.digest:#018x}"
         fields: dict[str, object] = {"snapshot": found.position, "epoch": found.epoch}
         fields |= {"k": found.outputs, "digest": digest}
         fields |= {"saved_by": found.saved_by, "unsaved": found.unsaved, "why_unknown": found.why_unknown}
         return found.request.as_json() | fields | ({"stores": found.stores} if found.stores else {})
 
-    def as_text(found: "ServiceSnapshot") -> list[str]:
+    def as_text(found: ServiceSnapshot) -> list[str]:
         if found.stores:
             return [f"It is stored in {', '.join(found.stores)}."]
         if found.why_unknown:
@@ -294,14 +294,14 @@ def delete(name: NameArgument, options: ServiceOptions, output: RefusableOption 
     )
 
 
-def _print(done: "Appended", text: str, output: Output) -> None:
+def _print(done: Appended, text: str, output: Output) -> None:
     if output is Output.JSON:
         print_json(done)
     else:
         print_text(text)
 
 
-def _describe_switch(name: str, switch: "Switch") -> list[str]:
+def _describe_switch(name: str, switch: Switch) -> list[str]:
     if switch.is_converted and not switch.is_answering:
         return [
             f"Version {switch.version} has converted the state, and is active from position {switch.start} on."
@@ -311,7 +311,7 @@ def _describe_switch(name: str, switch: "Switch") -> list[str]:
     return _describe_wait(name, switch) or [first]
 
 
-def _describe_wait(name: str, change: "Switch | TakeOver") -> list[str]:
+def _describe_wait(name: str, change: Switch | TakeOver) -> list[str]:
     """Return the line for the newest step of the wait; none before the first."""
     if change.is_answering:
         return [f"{name} answers."]

@@ -54,7 +54,7 @@ def history(*, name: NameArgument, options: ServiceOptions, output: ItemsOption 
         )
 
 
-def _build_row(entry: "BuildEntry") -> tuple[object, ...]:
+def _build_row(entry: BuildEntry) -> tuple[object, ...]:
     return entry.epoch, _time(entry.time_ns), entry.build, entry.at, entry.compared
 
 
@@ -62,7 +62,7 @@ def _time(time_ns: int) -> str:
     return f"{datetime.fromtimestamp(time_ns // 10**9, UTC):%Y-%m-%d %H:%M:%S}"
 
 
-def _row(entry: "SwitchEntry") -> tuple[object, ...]:
+def _row(entry: SwitchEntry) -> tuple[object, ...]:
     return (
         entry.epoch,
         _time(entry.time_ns),

@@ -83,7 +83,7 @@ class ServiceOptions(ConnectionOptions):
 
     service_id: ServiceIdOption = None
 
-    def service(self, name: str | None, *, changes: bool = True) -> "Service":
+    def service(self, name: str | None, *, changes: bool = True) -> Service:
         """Return the selected service; `changes` is as for `admin`."""
         name = name_of(name, self.service_id)
         return self.admin(changes=changes).service(name, service_id=self.service_id)
@@ -131,7 +131,7 @@ def name_of(name: str | None, service_id: int | None) -> str:
     return name or f"service-{service_id}"
 
 
-def policy_of(text: str) -> "BadInputPolicy":
+def policy_of(text: str) -> BadInputPolicy:
     """Parse the value of `--bad-input`."""
     from sequencer.state_machine import BadInputPolicy
 

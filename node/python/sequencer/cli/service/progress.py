@@ -2,18 +2,16 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from sequencer.cli.output import Output, print_json, print_text
 
 if TYPE_CHECKING:
     from sequencer.admin import EpochEnd, Switch
 
-T = TypeVar("T")
-
 
 @contextmanager
-def printing_progress(
+def printing_progress[T](
     output: Output, as_json: Callable[[T], Mapping[str, object]], as_text: Callable[[T], list[str]]
 ) -> Iterator[Callable[[T], None]]:
     """Yield the callback for `on_progress`.
@@ -37,7 +35,7 @@ def printing_progress(
             print_json(as_json(steps[-1]))
 
 
-def switch_as_json(switch: "Switch") -> dict[str, object]:
+def switch_as_json(switch: Switch) -> dict[str, object]:
     """Return the JSON output of the commands that switch versions."""
     end = None if switch.end is None else switch.end.position
     facts = {"epoch": switch.epoch, "start": switch.start, "end": end, "version": switch.version}
@@ -45,6 +43,6 @@ def switch_as_json(switch: "Switch") -> dict[str, object]:
     return {**switch.request.as_json(), **facts, **steps, "lost": switch.lost}
 
 
-def describe_end(end: "EpochEnd") -> str:
+def describe_end(end: EpochEnd) -> str:
     """Return the line for the end of the previous epoch."""
     return f"The previous epoch has ended: {end.outputs} outputs in epoch {end.epoch}."

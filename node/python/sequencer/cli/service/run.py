@@ -411,6 +411,5 @@ def run(
 def start(*, versions: _Versions, **options: Any) -> None:  # noqa: ANN401  # those of `run`
     """Run a replica that is a standby, unless it has another way to get its state."""
     has_state = bool(versions.previous or versions.recompute)
-    run(
-        versions=_CanaryVersions(**vars(versions) | {"standby": versions.standby or not has_state}), **options
-    )
+    fields: dict[str, Any] = vars(versions) | {"standby": versions.standby or not has_state}
+    run(versions=_CanaryVersions(**fields), **options)

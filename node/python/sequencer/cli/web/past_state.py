@@ -104,7 +104,7 @@ class _Child:
                 if not has_state:
                     # Requests that wait get the same error, and a later one imports the code again.
                     raise FailedError(self.end(f"{error} In a shell: `{self.moment.command}`."))
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 why = f"The replay has ended without an answer; it may use half of this host's memory. {_ADVICE}"
                 raise FailedError(self.end(why)) from None
         if error:

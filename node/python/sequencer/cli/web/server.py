@@ -63,7 +63,7 @@ class ConsoleServer:
         services: dict[str, ServiceEntry],
         *,
         flags: str = "",
-        types: "MessageTypes | None" = None,
+        types: MessageTypes | None = None,
         port: int | None = None,
     ) -> None:
         self._arguments = connection, services, flags, types
@@ -80,7 +80,7 @@ class ConsoleServer:
         if self._site is not None:
             self._site.close()
 
-    def _load(self) -> "Site":
+    def _load(self) -> Site:
         from sequencer.cli.web.site import Site
 
         with self._lock:
@@ -92,12 +92,12 @@ class _Listener(ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
     request_queue_size = 64
 
-    def __init__(self, port: int, token: str, site: Callable[[], "Site"]) -> None:
+    def __init__(self, port: int, token: str, site: Callable[[], Site]) -> None:
         self.authorization, self.site = f"Bearer {token}".encode(), site
         super().__init__((_LOOPBACK[0], port), _Handler)
 
 
-def _listen(port: int | None, token: str, site: Callable[[], "Site"]) -> _Listener:
+def _listen(port: int | None, token: str, site: Callable[[], Site]) -> _Listener:
     try:
         return _Listener(DEFAULT_PORT if port is None else port, token, site)
     except OSError as error:

@@ -4,7 +4,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from sequencer._problems import in_shell, respell, step_of
 from sequencer._project import ServiceEntry
@@ -19,13 +19,12 @@ from sequencer.monitoring import Monitor, Report
 from sequencer.replay._follower_log import FollowerLog
 from sequencer.state_machine.message_types import MessageTypes
 
-T = TypeVar("T")
 _IDLE_S: Final = 30.0
 _CATALOGUE_WAIT_S: Final = 2.0
 _CLUSTER_DIGITS: Final = 8
 
 
-class Recent(Generic[T]):
+class Recent[T]:
     """Calls a function again only if its last result is older than some seconds."""
 
     def __init__(self, read: Callable[[], T], age_max_s: float) -> None:

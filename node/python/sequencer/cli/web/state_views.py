@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sized
 from contextlib import suppress
 from enum import Enum
 from itertools import islice
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 import msgspec
@@ -25,7 +25,7 @@ _CHANGES_MAX: Final = 100
 _LINE: Final = 140
 _TEXT_MAX: Final = 10_000
 _ABSENT: Final = object()
-_AnyTable: TypeAlias = Table[Any, Any] | ExpiringTable[Any, Any]
+type _AnyTable = Table[Any, Any] | ExpiringTable[Any, Any]
 _TABLES: Final = (Table, ExpiringTable)
 
 
@@ -42,7 +42,7 @@ class Node(NamedTuple):
 
     key: str
     text: str
-    parts: "list[Node] | None" = None
+    parts: list[Node] | None = None
     size: int | None = None
     has_more: bool = False
     is_table: bool = False

@@ -103,7 +103,7 @@ def _version_at(source: Source, name: str, position: int) -> int:
         return 0
     try:
         switches = source.admin.service(name, service_id=service.id).history()
-    except (FailedError, RefusedError):
+    except FailedError, RefusedError:
         # An older cluster keeps no history, and some credentials may not read it.
         return service.version
     later = [one for one in switches if one.start is not None and one.start > position]

@@ -26,7 +26,7 @@ from sequencer.client.blocking._subscription import Batches, Frames, Messages
 from sequencer.types import FrameKind, Position, QueryAnswer
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
 _THREAD = "sequencer-client"
 
@@ -165,7 +165,7 @@ class Client:
         self,
         service: int | str,
         request: msgspec.Struct,
-        answer: "TypeForm[A]",
+        answer: TypeForm[A],
         *,
         at_least: Position | None = None,
         latest: bool | None = None,
@@ -236,7 +236,7 @@ class Client:
 
     def subscribe_messages(
         self,
-        messages: "TypeForm[A]",
+        messages: TypeForm[A],
         from_position: int | None = 0,
         *,
         live: bool = True,

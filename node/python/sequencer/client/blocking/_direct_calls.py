@@ -28,7 +28,7 @@ class _Call:
     route: Route
     where: Where
     timeout_s: float | None
-    adopted: "tuple[int, asyncio.Future[Any]] | None" = None
+    adopted: tuple[int, asyncio.Future[Any]] | None = None
     """Number and future of the call, once the event loop continues it."""
 
 

@@ -13,7 +13,7 @@ from sequencer.errors import RejectedError, SessionClosedError
 
 T = TypeVar("T")
 
-_RUNNING: "weakref.WeakSet[Portal]" = weakref.WeakSet()
+_RUNNING: weakref.WeakSet[Portal] = weakref.WeakSet()
 """Portals whose thread runs. `Thread.is_alive` cannot tell: if Ctrl-C interrupts it, it stays false for good."""
 os.register_at_fork(after_in_child=_RUNNING.clear)
 
@@ -55,7 +55,7 @@ class Portal:
         """Whether this is a forked child. It must take no lock of the client, which a lost thread may hold."""
         return self not in _RUNNING and self._pid != os.getpid()
 
-    def submit(self, work: Coroutine[Any, Any, T]) -> "concurrent.futures.Future[T]":
+    def submit(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
         """Start a coroutine in the event loop.
 
         Raises:
@@ -77,7 +77,7 @@ class Portal:
             work.close()
             raise
 
-    def wait(self, future: "concurrent.futures.Future[T]") -> T:
+    def wait(self, future: concurrent.futures.Future[T]) -> T:
         """Wait for the result of `submit`. An interruption cancels the work."""
         try:
             return future.result()
@@ -123,7 +123,7 @@ class Portal:
             self._thread.join()
 
     def _run(
-        self, started: "concurrent.futures.Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]"
+        self, started: concurrent.futures.Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]
     ) -> None:
         if asyncio._get_running_loop() is not None:
             started.set_exception(no_own_thread())
@@ -139,7 +139,7 @@ class Portal:
             _RUNNING.discard(self)
 
     async def _serve(
-        self, started: "concurrent.futures.Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]"
+        self, started: concurrent.futures.Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]
     ) -> None:
         stopping = asyncio.Event()
         started.set_result((asyncio.get_running_loop(), stopping))

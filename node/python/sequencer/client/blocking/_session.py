@@ -5,7 +5,7 @@ import concurrent.futures
 from collections.abc import Callable, Coroutine, Iterable
 from functools import wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Self, TypeVar, cast
 
 import msgspec
 
@@ -20,26 +20,24 @@ from sequencer.errors import SequencerError
 from sequencer.types import Position, QueryAnswer
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing import TypeForm
 
     from sequencer._native import _Payload as Payload
     from sequencer.client.blocking._client import Client
 
-P = ParamSpec("P")
-T = TypeVar("T")
 A = TypeVar("A", bound=msgspec.Struct)
 
 _CHUNK_MESSAGES = 2048
 """Number of messages that `publish_many` passes to the client's thread at a time."""
 
 
-def _blocking(
+def _blocking[**P, T](
     method: Callable[Concatenate[AsyncSession, P], Coroutine[Any, Any, T]],
-) -> "Callable[Concatenate[Session, P], T]":
+) -> Callable[Concatenate[Session, P], T]:
     """Return the blocking form of a method, with the same parameters and documentation."""
 
     @wraps(method)
-    def run(self: "Session", /, *arguments: P.args, **named: P.kwargs) -> T:
+    def run(self: Session, /, *arguments: P.args, **named: P.kwargs) -> T:
         return self._portal.run(method(self._inner, *arguments, **named))
 
     return run
@@ -55,7 +53,7 @@ class Session:
     """
 
     def __init__(
-        self, client: "Client", portal: Portal, inner: AsyncSession, idle_timeout_s: float = 10.0
+        self, client: Client, portal: Portal, inner: AsyncSession, idle_timeout_s: float = 10.0
     ) -> None:
         # The session keeps the client alive.
         self._client = client
@@ -107,7 +105,7 @@ class Session:
         self,
         service: int | str,
         message: msgspec.Struct,
-        answer: "TypeForm[A]",
+        answer: TypeForm[A],
         *,
         through: Through = (),
         where: Callable[[A], bool] | None = None,
@@ -124,7 +122,7 @@ class Session:
         self,
         service: int | str,
         request: msgspec.Struct,
-        answer: "TypeForm[A]",
+        answer: TypeForm[A],
         *,
         timeout_s: float | None = ASK_TIMEOUT_S,
     ) -> QueryAnswer[A]:
@@ -136,12 +134,12 @@ class Session:
 
     def publish_nowait(
         self,
-        payload: "Payload | msgspec.Struct",
+        payload: Payload | msgspec.Struct,
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
         cause: int | None = None,
-    ) -> "concurrent.futures.Future[Position]":
+    ) -> concurrent.futures.Future[Position]:
         """Publish a message without waiting. The returned future has the results of `publish`.
 
         The future cannot be cancelled. Its callbacks run in the client's thread, and must not use the client.
@@ -154,7 +152,7 @@ class Session:
         outer: concurrent.futures.Future[Position] = concurrent.futures.Future()
         outer.set_running_or_notify_cancel()
 
-        def settle(inner: "asyncio.Future[Position]") -> None:
+        def settle(inner: asyncio.Future[Position]) -> None:
             error = inner.exception()
             if error is None:
                 outer.set_result(inner.result())
@@ -171,7 +169,7 @@ class Session:
 
     def publish_many(
         self,
-        payloads: "Iterable[Payload | msgspec.Struct]",
+        payloads: Iterable[Payload | msgspec.Struct],
         *,
         into: Positions | None = None,
         schema_id: int = 0,

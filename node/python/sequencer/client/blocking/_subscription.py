@@ -7,7 +7,7 @@ import weakref
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Collection, Iterator
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 
 import msgspec
 
@@ -88,12 +88,10 @@ class Handoff:
         return batch
 
 
-class _Subscription(Generic[T]):
+class _Subscription[T]:
     """Base class of both iterators, which can be closed and end with the client."""
 
-    def __init__(
-        self, client: "Client", portal: Portal, batches: Callable[[], AsyncGenerator[Batch]]
-    ) -> None:
+    def __init__(self, client: Client, portal: Portal, batches: Callable[[], AsyncGenerator[Batch]]) -> None:
         # The iterator keeps the client alive.
         self._client = client
         self._handoff = Handoff(portal)
@@ -131,7 +129,7 @@ class _Items(_Subscription[T]):
 
     def __init__(
         self,
-        client: "Client",
+        client: Client,
         portal: Portal,
         batches: Callable[[], AsyncGenerator[Batch]],
         split: Callable[[Batch], Iterator[T]],
@@ -165,7 +163,7 @@ class Frames(_Items[Frame]):
 
     def __init__(
         self,
-        client: "Client",
+        client: Client,
         portal: Portal,
         batches: Callable[[], AsyncGenerator[Batch]],
         kinds: Collection[FrameKind] | None,
@@ -198,13 +196,13 @@ async def _feed(batches: AsyncGenerator[Batch], handoff: Handoff) -> None:
         handoff.end(None)
 
 
-def _settle(room: "asyncio.Future[None]") -> None:
+def _settle(room: asyncio.Future[None]) -> None:
     # The waiting task may have been cancelled in the meantime.
     if not room.done():
         room.set_result(None)
 
 
-def _end(portal: Portal, task: "asyncio.Task[None]", handoff: Handoff) -> None:
+def _end(portal: Portal, task: asyncio.Task[None], handoff: Handoff) -> None:
     if not portal.is_inherited:
         handoff.drop()
         portal.tell(task.cancel)

@@ -110,7 +110,7 @@ class Connection:
         self._admin_client: AdminClient | None = None
         self._consumer: Consumer | None = None
 
-    def call(self, function: Callable[..., T], *arguments: object) -> "asyncio.Future[T]":
+    def call(self, function: Callable[..., T], *arguments: object) -> asyncio.Future[T]:
         """Start a method in the thread, behind earlier calls.
 
         The future fails with `Retry` for an outage, and with `StopReading` for wrong settings or permissions.
@@ -243,7 +243,7 @@ class Connection:
             self._extend()
         return self._admin_client
 
-    def _result(self, future: "concurrent.futures.Future[T]", what: str) -> T:
+    def _result(self, future: concurrent.futures.Future[T], what: str) -> T:
         """Wait for a request of the admin client."""
         while True:
             try:

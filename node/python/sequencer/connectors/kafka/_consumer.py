@@ -65,7 +65,7 @@ class Records(Connection):
         given: The fingerprint of the `first_offsets` of each new topic that has some.
     """
 
-    def __init__(self, source: "KafkaSource") -> None:
+    def __init__(self, source: KafkaSource) -> None:
         settings = source.config
         permissions = f"Read on the topics {', '.join(settings.topics)}"
         super().__init__(settings, f"sequencer.{source.name}", permissions, source.client_properties)

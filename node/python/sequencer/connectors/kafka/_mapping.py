@@ -38,7 +38,7 @@ class Outage(Exception):
 class Mapper:
     """The user's `command`. It outlives connections and turns, as a call that hangs does."""
 
-    def __init__(self, command: "Callable[[Message], msgspec.Struct | None]") -> None:
+    def __init__(self, command: Callable[[Message], msgspec.Struct | None]) -> None:
         self._command = command
         self._current: tuple[tuple[str, str], int, int] | None = None
 
@@ -48,7 +48,7 @@ class Mapper:
         return None if (current := self._current) is None else Place(*current)
 
     def filler(
-        self, records: "deque[Message]", mark: Mark, commands: list[msgspec.Struct], skipped: Collection[str]
+        self, records: deque[Message], mark: Mark, commands: list[msgspec.Struct], skipped: Collection[str]
     ) -> Callable[[], Exception | None]:
         """Return a call with the name of `command` that moves some records into a mark and its commands.
 
@@ -65,7 +65,7 @@ class Mapper:
         return fill
 
     def _fill(
-        self, records: "deque[Message]", mark: Mark, commands: list[msgspec.Struct], skipped: Collection[str]
+        self, records: deque[Message], mark: Mark, commands: list[msgspec.Struct], skipped: Collection[str]
     ) -> Exception | None:
         until_s, names = time.monotonic() + _CALL_S, [name for name, _ in mark.topics]
         run = mark.runs[-1] if mark.runs else Run(0, -1, [], 0)
@@ -101,7 +101,7 @@ def _check_decimals(command: msgspec.Struct) -> None:
     """A service would answer a decimal outside its bounds by a notice, which no source reads."""
     try:
         payload = _encode(command)
-    except (msgspec.EncodeError, TypeError, ValueError, OverflowError, RecursionError):
+    except msgspec.EncodeError, TypeError, ValueError, OverflowError, RecursionError:
         # The session refuses this command.
         return
     if why := describe_unfit_payload(command, payload):

@@ -9,7 +9,7 @@ earlier records in that prefix.
 """
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -62,7 +62,7 @@ class TopicOffsets(msgspec.Struct, frozen=True, array_like=True):
     epochs: dict[int, int] = {}
 
 
-Offsets: TypeAlias = Mapping[str, TopicOffsets]
+type Offsets = Mapping[str, TopicOffsets]
 
 
 class Summary(msgspec.Struct, frozen=True):
@@ -90,7 +90,7 @@ class Summary(msgspec.Struct, frozen=True):
         return SUMMARY + msgspec.msgpack.encode(msgspec.structs.replace(self, offsets=offsets))
 
     @classmethod
-    def decode(cls, data: bytes) -> "Summary | None":
+    def decode(cls, data: bytes) -> Summary | None:
         """Decode the data; None if it is not that of a Kafka source. A new source has empty data."""
         if not data:
             return cls()

@@ -34,7 +34,7 @@ class KafkaSink(Sink[Record], KafkaConnector):
     config_type: ClassVar[type[msgspec.Struct] | None] = SinkSettings
     config: SinkSettings
     records: list[Record]
-    _transactions: "Transactions | None" = None
+    _transactions: Transactions | None = None
     _is_in_memory = False
     _checkpoint_in_memory: Checkpoint | None = None
 

@@ -71,7 +71,7 @@ class KafkaSource(Source, KafkaConnector):
             )
         super().__init__(config)
 
-    def command(self, record: "Message") -> msgspec.Struct | None:
+    def command(self, record: Message) -> msgspec.Struct | None:
         """Return the command for a record of confluent-kafka; None to leave the record out.
 
         It runs in a thread, and may get a record again. `Retry` and `OSError` mean an outage. After any other
@@ -149,7 +149,7 @@ class KafkaSource(Source, KafkaConnector):
 
 
 async def _pump(
-    turn: Turn, records: "Records", mapper: Mapper, publisher: Publisher, backlog: Backlog, timeout_s: float
+    turn: Turn, records: Records, mapper: Mapper, publisher: Publisher, backlog: Backlog, timeout_s: float
 ) -> None:
     while beginnings := await records.call(records.assign, publisher.offsets, publisher.used):
         await publisher.begin(beginnings, records.given)

@@ -97,7 +97,7 @@ class Transactions(Connection):
         if value:
             try:
                 stored = msgspec.json.decode(value, type=_Stored)
-            except (msgspec.MsgspecError, UnicodeError):
+            except msgspec.MsgspecError, UnicodeError:
                 raise unfit_topic(
                     self._topic,
                     f"The newest record with the key {self._id} in topic {self._topic} is no checkpoint.",

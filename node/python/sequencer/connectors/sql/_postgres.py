@@ -293,7 +293,7 @@ def _parameter_in(error: BaseException | None) -> str:
     return named[1] or named[2] if named else ""
 
 
-async def _call(method: Callable[..., Awaitable[T]], *arguments: object) -> T:
+async def _call[T](method: Callable[..., Awaitable[T]], *arguments: object) -> T:
     """Call a method only when it is awaited. Those of a statement raise at once if the connection has ended."""
     return await method(*arguments)
 

@@ -79,9 +79,10 @@ class Sqlite:
 
     async def fetch(self, sql: str, *arguments: str) -> Sequence[Sequence[Any]]:
         """See `Database`."""
-        return await self._call(
+        rows: list[Any] = await self._call(
             lambda: self._connection.execute(with_question_marks(sql), arguments).fetchall()
         )
+        return rows
 
     async def has_table(self, name: str) -> bool:
         """See `Database`."""

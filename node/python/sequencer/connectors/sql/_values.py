@@ -90,5 +90,5 @@ def convert(value: object, kind: type) -> object:
         return value
     try:
         return _CONVERSIONS[type(value), kind](value)
-    except (KeyError, ValueError, ArithmeticError):
+    except KeyError, ValueError, ArithmeticError:
         raise ValueError(f"this {type(value).__name__} is no {kind.__name__}") from None

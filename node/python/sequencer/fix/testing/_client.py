@@ -68,7 +68,7 @@ class MemoryClient:
     compare them with a `FixMessage` of its own.
     """
 
-    def __init__(self, name: str, host: "Host", acceptor: "Acceptor") -> None:
+    def __init__(self, name: str, host: Host, acceptor: Acceptor) -> None:
         self._name, self._host, self._acceptor = name, host, acceptor
         self._session = acceptor.state.sessions[name]
         self._dictionary = acceptor.state.dictionary(self._session.terms)

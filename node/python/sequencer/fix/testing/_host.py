@@ -41,13 +41,13 @@ class _Loop:
             return self.call_soon(callback, *arguments)
         return asyncio.Handle(callback, arguments, self.real)
 
-    def create_future(self) -> "asyncio.Future[Any]":
+    def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self.real)
 
-    def create_task(self, work: Coroutine[Any, Any, None], **_: object) -> "asyncio.Task[None]":
+    def create_task(self, work: Coroutine[Any, Any, None], **_: object) -> asyncio.Task[None]:
         return asyncio.Task(work, loop=self.real)
 
-    async def create_server(self, make_protocol: Callable[[], asyncio.Protocol], **_: object) -> "_Loop":
+    async def create_server(self, make_protocol: Callable[[], asyncio.Protocol], **_: object) -> _Loop:
         self.make_protocol = make_protocol
         return self
 
@@ -154,7 +154,7 @@ class Host:
     def hand_over(self) -> None:
         """Keep the role, because the group has no other gateway."""
 
-    def _submit(self, message: msgspec.Struct, cause: int) -> "asyncio.Future[Position]":
+    def _submit(self, message: msgspec.Struct, cause: int) -> asyncio.Future[Position]:
         self._pending.append((message, cause, self.loop.create_future()))
         return self._pending[-1][2]
 

@@ -9,7 +9,7 @@ import string
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar
 
 from sequencer._project import (
     EdgeEntry,
@@ -37,10 +37,8 @@ from sequencer.node.logs import has_event
 from sequencer.node.reader_health import why_off
 from sequencer.node.status import NodeStatus
 
-_E = TypeVar("_E", EdgeEntry, HttpEntry, ProgramEntry)
 
-
-class EdgeSupervisor(ABC, Generic[_E]):
+class EdgeSupervisor[E: (EdgeEntry, HttpEntry, ProgramEntry)](ABC):
     """Starts the processes of one entry, and restarts them after an end or an edit.
 
     Attributes:
@@ -51,12 +49,12 @@ class EdgeSupervisor(ABC, Generic[_E]):
     kind: ClassVar[str]
 
     def __init__(
-        self, cluster: RunningCluster, entry: _E, options: RunOptions, report: Callable[[DevEvent], None]
+        self, cluster: RunningCluster, entry: E, options: RunOptions, report: Callable[[DevEvent], None]
     ) -> None:
-        self.entry: _E = entry
+        self.entry: E = entry
         self.files: dict[str, bytes] = {}
         self._cluster, self._options, self._report = cluster, options, report
-        self._started: _E | None = None
+        self._started: E | None = None
         self._processes: dict[str, SupervisedProcess] = {}
         self._active: str | None = None
         self._tried: object = None

@@ -19,7 +19,7 @@ async def receive(request: Request) -> None:
     body = await request.body()
     try:
         verifier.verify(body, dict(request.headers))
-    except (WebhookVerificationError, ValueError):
+    except WebhookVerificationError, ValueError:
         raise HTTPException(401, "The signature is wrong, or too old.") from None
     inbox.parent.mkdir(parents=True, exist_ok=True)
     with closing(sqlite3.connect(inbox)) as database, database:

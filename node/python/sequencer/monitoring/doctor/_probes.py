@@ -15,7 +15,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -46,8 +45,6 @@ from sequencer.monitoring.doctor._observations import (
 )
 from sequencer.node.status import NodeStatus
 from sequencer.types import Position
-
-T = TypeVar("T")
 
 _CLOCK_SAMPLES = 3
 _GRACE_S = 0.5
@@ -137,7 +134,7 @@ def observe(
     )
 
 
-class _Round(Generic[T]):
+class _Round[T]:
     """Probes several places at once, and gives up on those that take too long or crash.
 
     A name lookup or a request to a store cannot be cancelled, so its thread may outlive the diagnosis.

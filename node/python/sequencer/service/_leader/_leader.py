@@ -6,7 +6,7 @@ connection arrives as `LOST`, a refusal that may be retried, so a sender that re
 
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -14,8 +14,8 @@ from sequencer import _native
 from sequencer._backoff import Backoff
 from sequencer.types import FrameKind
 
-Reply: TypeAlias = Mapping[str, Any]
-OnReply: TypeAlias = Callable[[Reply, float], None]
+type Reply = Mapping[str, Any]
+type OnReply = Callable[[Reply, float], None]
 """Gets a reply, and the time in seconds of a monotonic clock."""
 LOST: Final[Reply] = MappingProxyType({"refusal": "answer_lost", "is_retryable": True})
 

@@ -4,7 +4,7 @@ import logging
 import math
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from sequencer._backoff import Backoff
 from sequencer._records._switch_records import ExportWanted, Record, encode
@@ -23,7 +23,7 @@ def send_record(request: Request, settings: ServiceSettings, record: Record) -> 
     request.send(encode(record), source_id=settings.service, replica=settings.replica)
 
 
-_Key: TypeAlias = tuple[type, object]
+type _Key = tuple[type, object]
 
 
 @dataclass

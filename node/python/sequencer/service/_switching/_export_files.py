@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor
 from itertools import chain
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -27,9 +27,9 @@ from sequencer.state_machine._links import EncodedExport
 from sequencer.state_machine._row_migrations import Lowered
 from sequencer.state_machine.exports import Query, read_export
 
-Amend: TypeAlias = Callable[[bytes], bytes]
+type Amend = Callable[[bytes], bytes]
 """Completes the export of a state that was computed again after a divergence."""
-Encode: TypeAlias = Callable[[Callable[[], object]], EncodedExport]
+type Encode = Callable[[Callable[[], object]], EncodedExport]
 """Encodes an export, given a function to call now and then."""
 _PIECE_BYTES_MIN: Final = 512 << 10
 

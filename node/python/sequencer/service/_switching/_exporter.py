@@ -20,7 +20,7 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -63,7 +63,7 @@ from sequencer.state_machine.exports import Export, Query, SampledQuery, write_e
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
-Source: TypeAlias = Callable[[], Kernel | NativeKernel]
+type Source = Callable[[], Kernel | NativeKernel]
 """Returns the kernel whose state is exported. This may take long, and fail."""
 _LOG = logging.getLogger(__name__)
 _KEPT_MAX: Final = 4

@@ -63,7 +63,7 @@ class TableUpkeep:
         has_copies: Returns whether a worker still shares the memory of the process.
     """
 
-    def __init__(self, host: "Host", has_copies: Callable[[], bool]) -> None:
+    def __init__(self, host: Host, has_copies: Callable[[], bool]) -> None:
         self._host, self._tables, self._has_copies = host, host.tables, has_copies
         self._clock = host.environment.clock.monotonic
         self.restart()

@@ -80,7 +80,7 @@ class ReplicaCanary:
 
     def __init__(
         self,
-        host: "Host",
+        host: Host,
         machines: Machines,
         previous: Previous,
         expectations: Sequence[Expectation] = (),

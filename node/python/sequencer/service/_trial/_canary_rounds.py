@@ -81,7 +81,7 @@ class RoundDriver:
         upkeep: Keeps the held tables current.
     """
 
-    def __init__(self, host: "Host", trial: Trial, has_copies: Callable[[], bool]) -> None:
+    def __init__(self, host: Host, trial: Trial, has_copies: Callable[[], bool]) -> None:
         self.upkeep = TableUpkeep(host, has_copies)
         self._host, self._trial = host, trial
         self._version = host.settings.version

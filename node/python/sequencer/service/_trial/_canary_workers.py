@@ -38,7 +38,7 @@ class WorkerProcesses:
         self._started: list[ProcessWorker] = []
         self._held_until_s = math.inf
 
-    def start(self, make: Callable[[bool], RoundRunner]) -> "ProcessWorker":
+    def start(self, make: Callable[[bool], RoundRunner]) -> ProcessWorker:
         """Copy the process, and call `make` in the copy."""
         self._started = [
             *(one for one in self._started if one.is_alive),

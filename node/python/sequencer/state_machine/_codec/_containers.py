@@ -47,7 +47,7 @@ def content_of(found: Any, like: object) -> Any:  # noqa: ANN401  # any value
         is_same = is_same and is_same_factory(found.default_factory, like.default_factory)  # type: ignore[attr-defined]
     if cls is OrderedDict:
         # The keys are saved in insertion order, so the order of the `OrderedDict` must be the same.
-        is_same = is_same and all(map(is_, dict.__iter__(found), found))
+        is_same = is_same and all(map(is_, dict.__iter__(found), found, strict=False))
     return dict(found) if is_same else None
 
 

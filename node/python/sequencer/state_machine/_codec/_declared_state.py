@@ -119,7 +119,7 @@ def _has_tables(annotation: object) -> bool:
 def _has_unions(annotation: object) -> bool:
     try:
         return bool(union_members(shape_of(annotation)))
-    except (NameError, TypeError):
+    except NameError, TypeError:
         return False
 
 

@@ -374,7 +374,7 @@ class ExactForm:
             case ["rows", columns]:
                 parts = shape.items if isinstance(shape, Tuple) else ()
                 parts = parts if len(parts) == len(columns) else [UNKNOWN] * len(columns)
-                return list(zip(*map(self._read_many, columns, parts), strict=True))
+                return list(zip(*map(self._read_many, columns, parts, strict=False), strict=True))
             case ["fields", name, count, names, columns, extra]:
                 return self._read_fields(self._class(name, shape), count, (names, columns), extra)
             case ["each", nodes]:

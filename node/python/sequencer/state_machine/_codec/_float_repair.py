@@ -26,11 +26,11 @@ def with_whole_numbers(found: Any, written: Any) -> Any:  # noqa: ANN401  # any 
         case float():
             return written if type(written) is int else found
         case list() if isinstance(written, list):
-            found[:] = map(with_whole_numbers, found, written)
+            found[:] = map(with_whole_numbers, found, written, strict=False)
         case deque() if isinstance(written, list):
-            return deque(map(with_whole_numbers, found, written), found.maxlen)
+            return deque(map(with_whole_numbers, found, written, strict=False), found.maxlen)
         case tuple() if isinstance(written, list | tuple):
-            items = map(with_whole_numbers, found, written)
+            items = map(with_whole_numbers, found, written, strict=False)
             return type(found)._make(items) if hasattr(found, "_make") else tuple(items)
         case dict() if isinstance(written, dict):
             pairs = zip(found.items(), written.items(), strict=True)

@@ -104,7 +104,7 @@ def describe(shape: Shape, within: tuple[Shape, ...] = ()) -> str:
             return "".join(_tag(shape)) + form.format(", ".join(named)) + omits
         case Either():
             tags = ("".join(_schema_tag(shape, member)) for member in shape.members)
-            return " | ".join(sorted(map(str.__add__, tags, inner)))
+            return " | ".join(sorted(map(str.__add__, tags, inner, strict=False)))
         case _:
             return UNDECLARED
 
@@ -129,7 +129,7 @@ def built_in_type(description: str) -> Any:  # noqa: ANN401  # a type
 
     try:
         return read(ast.parse(description, mode="eval").body)
-    except (SyntaxError, KeyError, TypeError):
+    except SyntaxError, KeyError, TypeError:
         return None
 
 

@@ -4,12 +4,12 @@ Invariant: the pieces, joined, are the bytes that `msgspec` writes for the same 
 """
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.msgpack import encode
 
-Piece: TypeAlias = bytes | memoryview
+type Piece = bytes | memoryview
 
 
 class Pieces(tuple[Piece, ...]):
@@ -30,7 +30,7 @@ class Array(tuple[object, ...]):
 
 
 if TYPE_CHECKING:
-    Encoded: TypeAlias = Piece | Pieces
+    type Encoded = Piece | Pieces
 else:
     # A field of this type is decoded without a copy.
     Encoded = memoryview

@@ -35,7 +35,7 @@ def encode_plain(found: object, *, has_sets: bool) -> bytes:
 
 
 @cache
-def decoder_of(annotation: Any) -> "Decoder[Any]":  # noqa: ANN401  # types of types are what they are
+def decoder_of(annotation: Any) -> Decoder[Any]:  # noqa: ANN401  # types of types are what they are
     """Return the decoder for values of a declared type."""
     return Decoder(readable(annotation), dec_hook=_from_plain)
 

@@ -82,7 +82,7 @@ class _Plan(NamedTuple):
     kind: str
     classes: Sequence[type] = ()
     is_mutable: bool = False
-    inner: Sequence["_Plan"] = ()
+    inner: Sequence[_Plan] = ()
     names: Sequence[str] = ()
 
 
@@ -93,7 +93,7 @@ class _Planner:
         self.left: list[Shape] = []
         self._seen: set[Shape] = set()
 
-    def plan(self, shape: "Shape") -> _Plan:
+    def plan(self, shape: Shape) -> _Plan:
         # A class may contain itself, so each one is described once.
         is_repeated = isinstance(shape, Fields) and shape in self._seen
         self._seen.add(shape)
@@ -136,11 +136,11 @@ class Shape:
         return None
 
     @cached_property
-    def _walk(self) -> tuple[TypeWalk, list["Shape"]]:
+    def _walk(self) -> tuple[TypeWalk, list[Shape]]:
         planner = _Planner()
         return TypeWalk(planner.plan(self)), planner.left
 
-    def inner(self) -> Iterable["Shape"]:
+    def inner(self) -> Iterable[Shape]:
         """Return the types that this type consists of."""
         return ()
 

@@ -196,7 +196,7 @@ class StateCodec:
         """Return the declared type of an attribute."""
         return self._shapes.get(name, UNKNOWN)
 
-    def plain_decoder(self, name: str) -> "Decoder[Any]":
+    def plain_decoder(self, name: str) -> Decoder[Any]:
         """Return the decoder for the plain form of an attribute."""
         if name in self._with_unions:
             return decoder_of(blank_type(self._shapes[name]))
@@ -210,7 +210,7 @@ class StateCodec:
         """Return whether a snapshot restores an attribute of this name."""
         return self.is_declared(name) or (not self.has_hooks and name in self._known_names)
 
-    def twin(self, name: str) -> "StateCodec":
+    def twin(self, name: str) -> StateCodec:
         """Return the codec of a class that has a `dict` or an `ExpiringMap` in place of a table."""
         return StateCodec(holder(self.cls.__qualname__), {name: self.tables[name].twin})
 
@@ -263,7 +263,7 @@ class StateCodec:
     def convert(
         self,
         machine: StateMachine,
-        source: "StateCodec",
+        source: StateCodec,
         migrate: Callable[[StateMachine], None] | None,
     ) -> StateMachine:
         """Create a state machine with the state of a previous version; see `_handover`.
@@ -343,7 +343,7 @@ class StateCodec:
                     path=self.path(name),
                 )
 
-    def _moves(self, name: str, found: object, source: "StateCodec") -> bool:
+    def _moves(self, name: str, found: object, source: StateCodec) -> bool:
         """Return whether an attribute of a previous version has the same form here, so that it need not be encoded."""
         if self.has_hooks or source.has_hooks or self._slots or source._slots or name in source.tables:
             return False

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from decimal import Decimal
 from types import NoneType
-from typing import Final, TypeAlias
+from typing import Final
 
 from sequencer.connectors.sql._translation import _functions
 from sequencer.connectors.sql._translation._tokens import (
@@ -27,8 +27,8 @@ from sequencer.connectors.sql._translation._tokens import (
 from sequencer.connectors.sql._translation._typing import Kind, Term, Typing
 from sequencer.connectors.sql._values import Int32
 
-Columns: TypeAlias = list[tuple[str, Kind]]
-Scope: TypeAlias = dict[str, Columns | None]
+type Columns = list[tuple[str, Kind]]
+type Scope = dict[str, Columns | None]
 """Columns of each table of a query; None for a table that is not declared. Its own results have an empty name."""
 
 _OR, _AND, _NOT, _IS, _COMPARE, _MATCH, _OTHER, _ADD, _MULTIPLY, _SIGN, _SUFFIX = range(1, 12)

@@ -3,12 +3,12 @@
 import itertools
 import re
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from sequencer.connectors.sql._statements import TOKEN
 
-Item: TypeAlias = "str | list[Item]"
-Items: TypeAlias = list[Item]
+type Item = str | list[Item]
+type Items = list[Item]
 
 _TOKEN: Final = re.compile(
     rf"x'\w*'|0x\w+|`\w+`|\[\w+\]|(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?|[<>=!]=|<>|<<|>>|\|\||::|->>?|{TOKEN.pattern}",

@@ -10,13 +10,13 @@ from collections.abc import Collection, Sequence
 from datetime import date, datetime
 from decimal import Decimal
 from types import NoneType
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 from uuid import UUID
 
 from sequencer.connectors.sql._statements import TOKEN
 from sequencer.connectors.sql._values import INFINITE_DAYS, Int32, convert, stored
 
-Kind: TypeAlias = type | None
+type Kind = type | None
 INTEGERS: Final = (Int32, int)
 NUMBERS: Final = (*INTEGERS, Decimal, float)
 """Two numbers meet in the later one of their kinds."""
