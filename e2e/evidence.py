@@ -9,7 +9,7 @@ from e2e.installation import NAMESPACE as OPERATOR_NAMESPACE
 LOG_BYTES = 1_000_000
 """Maximum size of each saved container log."""
 
-KINDS = "pods,statefulsets,deployments,services,endpointslices,configmaps,poddisruptionbudgets,leases"
+KINDS = "pods,statefulsets,deployments,services,endpointslices,configmaps,poddisruptionbudgets,networkpolicies,leases"
 
 
 def collect(kubectl: Kubectl, namespace: str, folder: Path, provider: Provider) -> None:

@@ -20,6 +20,7 @@ UNSEEN = {
     # A service loses its drills, its second replica or its port.
     **dict.fromkeys(("cronjobs", "poddisruptionbudgets", "services"), "delete"),
     # Only tests of `make soak` name them.
+    "networkpolicies": "delete",
     "serviceaccounts": "get",
     "priorityclasses": "get",
     # Only an optional admission plugin checks these.

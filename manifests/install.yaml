@@ -2830,6 +2830,15 @@ rules:
   - patch
   - delete
 - apiGroups:
+  - networking.k8s.io
+  resources:
+  - networkpolicies
+  verbs:
+  - list
+  - create
+  - patch
+  - delete
+- apiGroups:
   - batch
   resources:
   - cronjobs

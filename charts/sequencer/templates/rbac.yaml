@@ -39,6 +39,9 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, create, patch, delete]
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies]
+    verbs: [list, create, patch, delete]
   # Drills: regular tests of the backups.
   - apiGroups: [batch]
     resources: [cronjobs]

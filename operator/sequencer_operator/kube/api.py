@@ -33,6 +33,7 @@ PATHS: Final = {
     "StatefulSet": ("/apis/apps/v1", "statefulsets"),
     "CronJob": ("/apis/batch/v1", "cronjobs"),
     "PodDisruptionBudget": ("/apis/policy/v1", "poddisruptionbudgets"),
+    "NetworkPolicy": ("/apis/networking.k8s.io/v1", "networkpolicies"),
     "PriorityClass": ("/apis/scheduling.k8s.io/v1", "priorityclasses"),
     "StorageClass": ("/apis/storage.k8s.io/v1", "storageclasses"),
     "Lease": ("/apis/coordination.k8s.io/v1", "leases"),

@@ -44,6 +44,7 @@ from sequencer_operator.plan.permissions import (
 from sequencer_operator.plan.service.command import METRICS_PORT
 from sequencer_operator.plan.service.drills import open_drill
 from sequencer_operator.plan.service.first_start import first_finalization_by
+from sequencer_operator.plan.service.network_policy import is_guarded, policy_name
 from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import all_references
 from sequencer_operator.plan.service.verdicts import as_query, canary_gates
@@ -76,10 +77,12 @@ async def observe_service(
     name, namespace = found["metadata"]["name"], found["metadata"]["namespace"]
     resource = StateMachineService.model_validate(found)
     spec = resource.spec
-    listed = await asyncio.gather(
-        *(api.list(kind, namespace, labels=f"{SERVICE_LABEL}={name}") for kind in KINDS)
+    policies, *listed = await asyncio.gather(
+        api.list("NetworkPolicy", namespace),
+        *(api.list(kind, namespace, labels=f"{SERVICE_LABEL}={name}") for kind in KINDS),
     )
     objects = dict(zip(KINDS, listed, strict=True))
+    objects["NetworkPolicy"] = [one for one in policies if one["metadata"]["name"] == policy_name(name)]
     record, found_cluster, secret = await asyncio.gather(
         api.read("ConfigMap", namespace, members_name(spec.cluster_ref)),
         api.read("SequencerCluster", namespace, spec.cluster_ref),
@@ -95,6 +98,7 @@ async def observe_service(
     facts = replace(
         read_service(found, objects=objects, now=now, identity=identity, refused=refused),
         has_cluster=cluster is not None,
+        is_guarded=is_guarded(objects["Pod"], policies, name),
         is_cluster_deleted=found_cluster is not None and "deletionTimestamp" in found_cluster["metadata"],
         backup=None if cluster is None or cluster.spec.backup is None else cluster.spec.backup.of_services,
         user_id=IMAGE_USER if cluster is None else cluster.spec.pod.user_id,

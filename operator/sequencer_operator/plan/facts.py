@@ -102,6 +102,8 @@ class Identity:
     """Founders that have left, and the highest id that has left. No id is used again."""
     replaces_lost: bool = False
     """Default of `placement.replaceLost`: true unless an operator before release 0.3.0 has created the cluster."""
+    has_policies: bool = False
+    """Whether its services get NetworkPolicies; not if release 0.4.0 has created the cluster."""
     moved_at: datetime | None = None
     """Last time at which a member got another address; None if none ever has."""
     image: str = ""

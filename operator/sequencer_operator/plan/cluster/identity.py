@@ -46,6 +46,7 @@ FAMILY_KEY = "ipFamily"
 LEARNERS_KEY = "learners.json"
 """Key of the record for permanent learners. In `members.json`, an earlier operator would make them voters."""
 _REPLACE_LOST_KEY = "replaceLost"
+_POLICIES_KEY = "networkPolicies"
 _MOVED_KEY = "movedAt"
 _RESTORE_KEY = "restore.json"
 _ANCESTOR_KEY = "ancestor.json"
@@ -118,6 +119,7 @@ def _new_identity(facts: ClusterFacts, ancestor: Identity | None) -> Identity | 
         members=members,
         ports=_ports(spec),
         replaces_lost=True,
+        has_policies=True,
         tls="Starting",
         ancestor=None if ancestor is None else replace(ancestor, ancestor=None),
     )
@@ -227,6 +229,8 @@ def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
         data["trialImage"] = identity.trial_image
     if identity.replaces_lost:
         data[_REPLACE_LOST_KEY] = "true"
+    if identity.has_policies:
+        data[_POLICIES_KEY] = "true"
     if identity.moved_at is not None:
         data[_MOVED_KEY] = identity.moved_at.isoformat()
     if identity.former:
@@ -318,6 +322,7 @@ def parse_identity(data: dict[str, str]) -> Identity:
             learners=_parse_members(data.get(LEARNERS_KEY, "[]"), is_learner=True),
             former=former,
             replaces_lost=data.get(_REPLACE_LOST_KEY) == "true",
+            has_policies=data.get(_POLICIES_KEY) == "true",
             moved_at=parse_time(data[_MOVED_KEY]) if _MOVED_KEY in data else None,
             image=data.get("image", ""),
             storage=data.get(STORAGE_KEY),

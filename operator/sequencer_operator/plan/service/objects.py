@@ -14,6 +14,7 @@ from sequencer_operator.plan.names import (
 from sequencer_operator.plan.service.command import METRICS_PORT, config_file
 from sequencer_operator.plan.service.drills import drill_job
 from sequencer_operator.plan.service.image_canary import canary_name
+from sequencer_operator.plan.service.network_policy import KIND, policy_name, policy_spec
 from sequencer_operator.plan.service.rollout import is_well
 from sequencer_operator.plan.service.versions import serving
 from sequencer_operator.plan.service_facts import ServiceFacts
@@ -44,6 +45,11 @@ def service_objects(facts: ServiceFacts) -> list[JsonObject]:
         built.append(drill_job(facts, backup, backup.verify_schedule))
     if facts.spec.network is not None:
         built.append(_way_in(facts, selector))
+    if (policy := policy_spec(facts)) is not None:
+        metadata = _metadata(facts, policy_name(facts.owner.name))
+        built.append(
+            {"apiVersion": "networking.k8s.io/v1", "kind": KIND, "metadata": metadata, "spec": policy}
+        )
     return built
 
 

@@ -185,17 +185,18 @@ def _is_wanted(facts: ServiceFacts, wanted: JsonObject) -> bool:
 
 
 def _unused(facts: ServiceFacts) -> list[Action]:
-    """Delete configurations that no pod uses any more, and Kubernetes services that the resource no longer requests."""
+    """Delete configurations that no pod uses any more, and other objects that the resource no longer requests."""
     template = service_template_hash(facts)
-    if facts.spec.kind is not ServiceKind.MACHINE and any(pod.template != template for pod in facts.pods):
-        return []
+    is_old = facts.spec.kind is not ServiceKind.MACHINE and any(
+        pod.template != template for pod in facts.pods
+    )
     config = gateway_config(facts)
     used = set() if config is None else {("ConfigMap", config["metadata"]["name"])}
     used |= {(one["kind"], one["metadata"]["name"]) for one in service_objects(facts)}
     return [
         DeleteObject(kind=kind, name=name, uid=found["metadata"].get("uid", ""), reason=Reason.UNUSED)
         for (kind, name), found in sorted(facts.objects.items())
-        if kind != "StatefulSet" and (kind, name) not in used
+        if kind != "StatefulSet" and (kind, name) not in used and (kind == "NetworkPolicy" or not is_old)
     ]
 
 
