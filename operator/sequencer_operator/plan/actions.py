@@ -23,6 +23,8 @@ class Reason(StrEnum):
     """Kubernetes could not create pods, and the cause may be gone by now."""
     BROKEN = "Broken"
     """A pod cannot recover by itself."""
+    NO_ROOM = "NoRoom"
+    """An active replica needs the room of a pod on trial."""
     UNUSED = "Unused"
     """No other object refers to the object any more."""
     DELETED = "Deleted"

@@ -59,6 +59,7 @@ class Wording(Enum):
     POD_SECURITY = "violates PodSecurity"
     SECURITY_CONTEXT_CONSTRAINT = "security context constraint"
     NO_SERVICE_ACCOUNT = "error looking up service account"
+    NO_ROOM = "Insufficient |Too many pods"
     NO_PRIORITY_CLASS = "no PriorityClass with name"
     QUOTA_EXCEEDED = "exceeded quota"
     WEBHOOK_FAILED = "failed calling webhook"

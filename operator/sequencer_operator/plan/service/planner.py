@@ -71,6 +71,7 @@ from sequencer_operator.plan.service.rollout import (
     plan_replacements,
     reference_records,
 )
+from sequencer_operator.plan.service.room import plan_room
 from sequencer_operator.plan.service.secondary import waiting_claims, waiting_versions
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service.switches import plan_switches, set_deletion, wanted_versions
@@ -95,7 +96,7 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     if facts.awaits_permissions or awaits_announcement(facts) or awaits_finalization(facts):
         return actions
     actions += plan_announcement(facts) + _plan_objects(facts)
-    actions += plan_image_canary(facts)
+    actions += plan_room(facts) + plan_image_canary(facts)
     wanted, is_held = wanted_versions(facts), is_unproved(facts)
     for version in wanted:
         steps = _plan_set(replace(version, is_fixed=True) if is_held and version is wanted[0] else version)

@@ -1,0 +1,52 @@
+"""A pod on trial makes way for an active replica."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+from sequencer_operator.plan import plan_service
+from sequencer_operator.plan.actions import DeletePod, Reason
+from support.operator.versions import trying
+
+FULL = "it cannot be scheduled: 0/3 nodes are available: 3 Insufficient memory"
+
+
+def crowded(trouble=FULL, trial_age_s=60, **changes):
+    """Return a new version on its Kubernetes nodes, while an active replica has waited for ten seconds."""
+    facts = trying()
+    (old,) = facts.others
+    waits = replace(
+        old.pods[0], is_ready=False, trouble=trouble, created_at=facts.now - timedelta(seconds=10)
+    )
+    placed = {"kube_node": "node1", "created_at": facts.now - timedelta(seconds=trial_age_s)} | changes
+    pods = tuple(replace(pod, **placed) for pod in facts.pods)
+    return replace(facts, pods=pods, others=(replace(old, pods=(waits, *old.pods[1:])),))
+
+
+def making_way(facts):
+    return [
+        one.name for one in plan_service(facts) if isinstance(one, DeletePod) and one.reason is Reason.NO_ROOM
+    ]
+
+
+def test_one_pod_at_a_time_makes_way():
+    facts = crowded()
+    assert making_way(facts) == ["till-v2-64"]
+    first, second = facts.pods
+    assert making_way(replace(facts, pods=(replace(first, is_deleting=True), second))) == []
+
+
+@pytest.mark.parametrize(
+    "facts",
+    [
+        crowded(trouble="it cannot be scheduled: 3 node(s) had volume node affinity conflict"),
+        crowded(trial_age_s=5),
+        crowded(kube_node=""),
+        replace(crowded(), log=replace(crowded().log, newest_epoch=2)),
+        replace(crowded(), log=replace(crowded().log, version=2)),
+        replace(crowded(), log=None, leader=None),
+    ],
+    ids=["another cause", "it has made way", "it has no room", "it takes over", "it answers", "nobody knows"],
+)
+def test_other_pods_stay(facts):
+    assert making_way(facts) == []
