@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoAnswer, EchoCount, EchoCounted, EchoMessage
-from support.operator.bank_code import OPENING, POISON
+from support.operator.bank_code import OPENING, POISON, SPEC
 
-from e2e.bank import SMALL, Bank, cost, load_banks
+from e2e.bank import SMALL, Bank, bank_image, cost, load_banks
 from e2e.canaries import STEP_S, active_in, wait
 from e2e.cluster import Provider
 from e2e.images import image_named
@@ -140,3 +140,32 @@ def test_a_service_in_rust_keeps_its_state_in_both_directions(namespace):
         wait(echo, f"version {version} answers", lambda wanted=version: active_in(echo) == wanted)
         echo.wait_for("Ready")
         assert asyncio.run(count_after_one_more()) == count
+
+
+def test_a_canary_makes_way_for_an_active_replica(
+    namespace: Namespace, provider: Provider, kube_nodes
+) -> None:
+    load_banks(provider, 1, 2)
+    bank, node = Bank(new_cluster(namespace, replicas=1)), kube_nodes[0].name
+    free = namespace.run("get", "node", node, "--output=jsonpath={.status.allocatable.memory}")
+    # The Kubernetes node has room for two replicas.
+    crowded = {
+        "resources": {"cpu": "100m", "memory": f"{int(free.removesuffix('Ki')) * 36 // 100 // 1024}Mi"},
+        "placement": {"nodeSelector": {"kubernetes.io/hostname": node}},
+    }
+    bank.resource.apply(SPEC | crowded | {"image": bank_image(1), "version": 1})
+    bank.answers(1)
+    bank.resource.patch({"image": bank_image(2), "version": 2})
+    wait(bank.resource, "the pods of the new version wait", lambda: len(bank.pods()) == 4)
+    evicted, trial = namespace.pod_uid("bank-0"), ("bank-v2-64", "bank-v2-65")
+    waiting = [namespace.pod_uid(pod) for pod in trial]
+    namespace.run("delete", "pod", "bank-0")
+
+    def is_back() -> bool:
+        return (
+            "bank-0" in namespace.ready_pods("sequencer.dev/service=bank")
+            and namespace.pod_uid("bank-0") != evicted
+        )
+
+    wait(bank.resource, "the active replica is back", is_back)
+    assert [namespace.pod_uid(pod) for pod in trial] != waiting, "no pod on trial has taken the room"

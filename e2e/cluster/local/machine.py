@@ -82,10 +82,20 @@ def _spawn(first: list[str], environment: dict[str, str], log: int) -> tuple[int
     parent.
     """
     theirs, ours = os.pipe()
-    command = ["unshare", *NAMESPACES, "--fork", "--kill-child", "--mount-proc", sys.executable, "-P", *first]
+    command = [
+        "setsid",
+        "unshare",
+        *NAMESPACES,
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+        sys.executable,
+        "-P",
+        *first,
+    ]
     files = [(os.POSIX_SPAWN_DUP2, theirs, 0), (os.POSIX_SPAWN_DUP2, log, 1), (os.POSIX_SPAWN_DUP2, log, 2)]
     try:
-        pid = os.posix_spawnp(command[0], command, environment, file_actions=files, setsid=True)
+        pid = os.posix_spawnp(command[0], command, environment, file_actions=files)
     finally:
         os.close(theirs)
     return pid, os.fdopen(ours, "wb")

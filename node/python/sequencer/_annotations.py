@@ -1,11 +1,77 @@
-"""Reads annotations. Python computes them on first use, which may fail."""
+"""Reads the annotations of users' code. Python computes them on first use, which may fail.
+
+Invariant: a type from here has no `type` alias in it, so an alias means the same as its value everywhere. Only one that
+contains itself stays, and `msgspec` refuses that.
+"""
 
 import inspect
+import operator
 import typing
 from annotationlib import Format, get_annotations
-from collections.abc import Callable
-from types import SimpleNamespace
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping
+from types import NoneType, SimpleNamespace, get_original_bases
+from typing import Annotated, Any, Literal, TypeAliasType, TypeVar, get_args, get_origin
+
+
+def resolved(form: Any, bound: Mapping[Any, Any] = frozendict(), within: tuple[object, ...] = ()) -> Any:  # noqa: ANN401  # a type
+    """Replace the aliases in a type by their values, and type variables by what they are `bound` to.
+
+    Raises:
+        NameError: A name in an alias cannot be resolved.
+    """
+    if isinstance(form, TypeVar):
+        return bound.get(form, form)
+    origin, given = get_origin(form), get_args(form)
+    if origin is Literal:
+        return form
+    if origin is Annotated:
+        inner = resolved(given[0], bound, within)
+        return form if inner is given[0] else Annotated[inner, *given[1:]]
+    arguments = tuple(resolved(one, bound, within) for one in given)
+    if isinstance(alias := origin or form, TypeAliasType) and alias not in within:
+        value = alias.__value__
+        return resolved(
+            NoneType if value is None else value, _bind(alias.__type_params__, arguments), (*within, alias)
+        )
+    if all(map(operator.is_, arguments, given, strict=True)):
+        return form
+    return origin[arguments[0] if len(arguments) == 1 else arguments]
+
+
+def _bind(variables: tuple[Any, ...], arguments: tuple[Any, ...]) -> dict[Any, Any]:
+    defaults = {one: resolved(one.__default__) for one in variables if one.has_default()}
+    return defaults | dict(zip(variables, arguments, strict=False))
+
+
+def class_hints(form: Any, *, include_extras: bool = False) -> dict[str, Any]:  # noqa: ANN401  # a type
+    """Return the annotations of a class and its bases as types. The class may have arguments, as in `Box[int]`.
+
+    Raises:
+        NameError: A name cannot be resolved.
+    """
+    cls, bounds = get_origin(form) or form, dict(_bounds(form))
+    hints = typing.get_type_hints(cls, include_extras=True)
+    for name, hint in hints.items():
+        owners = (one for one in cls.__mro__ if bounds.get(one) and name in annotations_of(one))
+        hints[name] = resolved(hint, bounds.get(next(owners, None), {}))
+    return hints if include_extras else without_extras(hints)
+
+
+def _bounds(form: Any) -> Iterator[tuple[type | None, dict[Any, Any]]]:  # noqa: ANN401  # a type
+    """Yield a class and its bases, each with the values of its type variables."""
+    cls = get_origin(form) or form
+    if isinstance(cls, type):
+        yield cls, (bound := _bind(vars(cls).get("__parameters__", ()), get_args(form)))
+        for base in get_original_bases(cls):
+            if get_origin(base) not in (typing.Generic, typing.Protocol):
+                yield from _bounds(resolved(base, bound))
+
+
+def without_extras(hints: Mapping[str, Any]) -> dict[str, Any]:
+    """Resolve the aliases in some types, and then remove `Annotated` at any depth."""
+    return typing.get_type_hints(
+        SimpleNamespace(__annotations__={name: resolved(one) for name, one in hints.items()})
+    )
 
 
 def annotations_of(owner: Callable[..., object]) -> dict[str, object]:
@@ -41,5 +107,6 @@ def method_hints(method: Callable[..., object]) -> dict[str, Any]:
             plain.__annotate__.__code__.co_freevars, plain.__annotate__.__closure__ or (), strict=True
         )
         enclosing = {name: cell.cell_contents for name, cell in cells}
-        return typing.get_type_hints(SimpleNamespace(__annotations__=texts), plain.__globals__, enclosing)
-    return typing.get_type_hints(method)
+        hints = typing.get_type_hints(SimpleNamespace(__annotations__=texts), plain.__globals__, enclosing)
+        return without_extras(hints)
+    return without_extras(typing.get_type_hints(method))

@@ -134,7 +134,7 @@ def test_only_a_checked_token_names_a_caller(site, gateway):
         site.issuer.token(""),
         Issuer("first").token("d"),
         jwt.encode(claims, None, "none", {"kid": "first"}),
-        jwt.encode(claims, "s" * 32, "HS256", {"kid": "first"}),
+        jwt.encode(claims, jwt.Key.load("s" * 32, "HS256"), "HS256", {"kid": "first"}),
         "d",
         "",
     ]

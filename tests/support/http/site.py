@@ -51,7 +51,7 @@ class Issuer:
         """Return a token. A claim that is None is left out."""
         claims = {"iss": ISSUER, "aud": AUDIENCE, "sub": caller, "exp": time.time() + 3600} | changes
         claims = {name: value for name, value in claims.items() if value is not None}
-        return jwt.encode(claims, self.key, "ES256", {"kid": self.name})
+        return jwt.encode(claims, jwt.Key.load(self.key, "ES256"), "ES256", {"kid": self.name})
 
 
 def write_shop(folder, issuer, tables=GATEWAY + ROUTES):

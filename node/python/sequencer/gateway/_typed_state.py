@@ -6,11 +6,12 @@ those in the exact form are opaque bytes under another key. One more key has the
 
 import sys
 import typing
+from annotationlib import Format, call_evaluate_function
 from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
 
-from sequencer._annotations import annotations_of
+from sequencer._annotations import annotations_of, resolved, without_extras
 from sequencer.state_machine import MisuseError, StateMachine
 from sequencer.state_machine._codec._kept import Kept, join_attributes
 from sequencer.state_machine._codec._outline import compare_versions, message_versions
@@ -31,25 +32,29 @@ def state_types(cls: type) -> dict[str, Any]:
     Raises:
         MisuseError: A name in one of them cannot be resolved.
     """
-    found = {}
+    found: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
         names = dict(vars(sys.modules[base.__module__])) if base.__module__ in sys.modules else {}
         for name, written in annotations_of(base).items():
             # Other annotations may use names that exist only for type checkers, so each one is resolved alone.
             one = type("One", (), {"__annotations__": {name: written}})
             try:
-                hint = typing.get_type_hints(one, names, dict(vars(base)), include_extras=True)[name]
+                hint = resolved(
+                    typing.get_type_hints(one, names, dict(vars(base)), include_extras=True)[name]
+                )
             except (NameError, AttributeError, TypeError, SyntaxError) as error:
                 if _MARK in getattr(written, "__metadata__", ()) or _is_text_of_state(written):
                     text = f"{error}; define or import the name at run time too"
                     raise MisuseError(text, path=f"{cls.__qualname__}.{name}") from error
                 continue
             if _MARK in getattr(hint, "__metadata__", ()):
-                found[name] = typing.get_type_hints(one, names, dict(vars(base)))[name]
+                found |= without_extras({name: hint})
     return found
 
 
 def _is_text_of_state(written: object) -> bool:
+    if isinstance(alias := typing.get_origin(written) or written, typing.TypeAliasType):
+        written = call_evaluate_function(alias.evaluate_value, Format.STRING)
     return (
         isinstance(written, str)
         and written.partition("[")[0].rpartition(".")[2] == "State"

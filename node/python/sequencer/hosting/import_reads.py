@@ -25,7 +25,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
-from sequencer.hosting.imports import is_own
+from sequencer._own_files import is_own
 
 _SYSTEM: Final = ("/dev/", "/proc/", "/sys/", "/etc/ssl/", "/etc/pki/", "/usr/lib/ssl/", *zoneinfo.TZPATH)
 _MAPPINGS: Final = frozenset({"os", "collections.abc", "_collections_abc", "sequencer.state_machine._guard"})

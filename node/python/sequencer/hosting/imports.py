@@ -12,15 +12,13 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Final, NamedTuple
 
-import sequencer
+from sequencer._own_files import is_own
 from sequencer._project import (
     source_folders,
 )
 from sequencer._system import _paths
 from sequencer.environment import SYSTEM
 from sequencer.state_machine._guard import is_watched
-
-_FOREIGN = {"site-packages", "dist-packages", "node_modules", "__pycache__"}
 
 
 class Sources(NamedTuple):
@@ -30,12 +28,6 @@ class Sources(NamedTuple):
     error: str
     modules: tuple[str, ...] = ()
     """Name of the module in each file, in the same order."""
-
-
-def is_own(path: Path) -> bool:
-    """Return whether a path lies outside of Python itself and of installed packages."""
-    installed = (Path(os.__file__).parent, Path(sequencer.__file__).parent)
-    return _FOREIGN.isdisjoint(path.parts) and not any(map(path.is_relative_to, installed))
 
 
 class _Loaded:

@@ -14,6 +14,7 @@ from sequencer._project import (
 from sequencer._system import _paths
 from sequencer.errors import ConfigError
 from sequencer.state_machine import MisuseError
+from sequencer.state_machine._lazy_imports import load_lazy_imports
 
 
 def load_class(name: str, *, path: str) -> tuple[ModuleType, type]:
@@ -43,7 +44,8 @@ def load_module(name: str, *, path: str) -> ModuleType:
     add_to_module_path(Path.cwd())
     name = _module_name(name, path)
     try:
-        return importlib.import_module(name)
+        module = importlib.import_module(name)
+        load_lazy_imports([name])
     except ModuleNotFoundError as error:
         # If the module itself exists, the error names the import that is missing in it.
         if error.name is not None and not (name + ".").startswith(error.name + "."):
@@ -57,6 +59,7 @@ def load_module(name: str, *, path: str) -> ModuleType:
     except (Exception, SystemExit) as error:
         # A script that exits must not end the command with its own exit code.
         raise _broken(name, error, path) from error
+    return module
 
 
 def load_object(name: str, *, path: str) -> tuple[ModuleType, object]:

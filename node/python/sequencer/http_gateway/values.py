@@ -211,7 +211,7 @@ def _with_integers(value: object, kind: inspect.Type | None) -> object:
         fields, tag = _fields_in(one), getattr(one, "tag", None)
         if isinstance(value, list) and isinstance(one, inspect.CollectionType):
             return [_with_integers(item, one.item_type) for item in value]
-        if isinstance(value, dict) and isinstance(one, inspect.DictType):
+        if isinstance(value, dict) and isinstance(one, inspect.DictType | inspect.FrozenDictType):
             return {key: _with_integers(item, one.value_type) for key, item in value.items()}
         if isinstance(value, list) and (tag is None or value[:1] == [tag]):
             places = [*[None] * (tag is not None), *getattr(one, "item_types", (it.type for it in fields))]
@@ -263,7 +263,7 @@ def _check_value(value: object, name: str, anchored: Sequence[str]) -> None:
             raise ValueError(why)
     elif isinstance(value, Struct):
         inner = msgspec.structs.astuple(value)
-    elif isinstance(value, dict):
+    elif isinstance(value, dict | frozendict):
         inner = (*value, *value.values())
     elif isinstance(value, list | tuple):
         inner = value

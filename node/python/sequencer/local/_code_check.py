@@ -14,12 +14,13 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._own_files import is_own
 from sequencer._text._printable import printable
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, What
 from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.errors import FailedError, SequencerError
-from sequencer.hosting.imports import is_own, loaded_files
+from sequencer.hosting.imports import loaded_files
 from sequencer.local.code import CodeRecord, digest_of
 from sequencer.replay import RecordedLog, Replayer, ShadowReport
 from sequencer.replay._native_replay import AnyKernel

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, Final, NamedTuple, get_args, get_type_hints
+from typing import Any, Final, NamedTuple, get_type_hints
 
 import msgspec
 
@@ -60,7 +60,7 @@ from sequencer.service.machine_loader import (
 )
 from sequencer.state_machine import StateMachine
 from sequencer.state_machine._keys import check_keepers
-from sequencer.state_machine.messages import is_message, schema_of
+from sequencer.state_machine.messages import classes_in, is_message, schema_of
 from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 
 _HEAD: Final = "# Written by `sequencer manifests`. Change the code or pyproject.toml, and run it again.\n"
@@ -328,7 +328,7 @@ def _commands_of(source: type[KafkaSource]) -> list[Commented]:
         ]
     except NameError:
         return []
-    found = {schema_of(cls, "")[0]: cls.__name__ for cls in get_args(hint) or (hint,) if is_message(cls)}
+    found = {schema_of(cls, "")[0]: cls.__name__ for cls in classes_in(hint) if is_message(cls)}
     return [Commented(*one) for one in sorted(found.items())]
 
 

@@ -11,8 +11,8 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer._own_files import is_own
 from sequencer._system import _paths
-from sequencer.hosting.imports import is_own
 from sequencer.state_machine.sent_messages import sent_names
 
 _ENTRIES_MAX = 20_000

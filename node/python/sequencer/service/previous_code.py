@@ -107,7 +107,7 @@ class _Scope(MetaPathFinder):
         module = ModuleType(package)
         module.__path__ = [str(directory)]
         sys.modules[package] = module
-        self._builtins = {**vars(builtins), "__import__": self._import}
+        self._builtins = {**vars(builtins), "__import__": self._import, "__lazy_import__": self._lazy_import}
         sys.meta_path.insert(0, self)
 
     def load(self, names: Sequence[str]) -> list[type[StateMachine]]:
@@ -154,6 +154,22 @@ class _Scope(MetaPathFinder):
             return builtins.__import__(inside, globals, locals, fromlist, 0)
         importlib.import_module(inside)
         return sys.modules[f"{self.package}.{name.partition('.')[0]}"]
+
+    def _lazy_import(
+        self,
+        name: str,
+        globals: Mapping[str, object] | None = None,  # noqa: A002  # as above
+        locals: Mapping[str, object] | None = None,  # noqa: A002  # as above
+        fromlist: Sequence[str] = (),
+        level: int = 0,
+    ) -> object:
+        """Do the same for `lazy`. Python would look the plain name up among the modules of the own version."""
+        if level == 0 and self._owns(name):
+            if not fromlist:
+                return self._import(name)
+            name = f"{self.package}.{name}"
+        # Python refuses this call from within a function.
+        return eval("__lazy_import__(*given)", {"given": (name, globals, locals, fromlist, level)})  # noqa: S307
 
 
 class _Loader(SourceFileLoader):

@@ -4,11 +4,11 @@ Invariant: nothing that such a method does reaches the state. A method that cann
 unless the host lacks memory.
 """
 
-import inspect
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any, TypeVar
 
+from sequencer._annotations import annotations_of, resolved, signature_of
 from sequencer._native import forbid_writes
 from sequencer._text._quotes import describe_exception
 from sequencer.state_machine import _guard
@@ -83,10 +83,17 @@ def find_violations(
     return found
 
 
+def _promises_bool(method: Callable[..., object]) -> bool:
+    returned = annotations_of(method).get("return")
+    with suppress(NameError):
+        returned = resolved(method.__globals__.get(returned, returned) if type(returned) is str else returned)
+    return returned in (bool, "bool")
+
+
 def _judge(cls: type[StateMachine], name: str, copies: _Copies, moment: Look) -> str:
     """Run one method; return why its rule is violated, or an empty text."""
     method = getattr(cls, name)
-    signature = inspect.signature(method)
+    signature = signature_of(method)
     result = method(*(copies.view(cls), moment)[: len(signature.parameters)])
     assigned = sorted(one for draft in copies.drafts.values() for one in draft.assigned)
     if assigned:
@@ -94,7 +101,7 @@ def _judge(cls: type[StateMachine], name: str, copies: _Copies, moment: Look) ->
             draft.assigned.clear()
         return f"it assigned {assigned[0]}, but must only read the state"
     # A method that promises a bool, and forgets to return it, would otherwise never fail.
-    if result is True or (result is None and signature.return_annotation not in (bool, "bool")):
+    if result is True or (result is None and not _promises_bool(method)):
         return ""
     return (
         "it returned False" if result is False else f"it returned {type(result).__name__} instead of a bool"

@@ -19,6 +19,7 @@ from sequencer.state_machine._codec._outline import compare_versions, message_ve
 from sequencer.state_machine._codec._round_trip import Shape, shape_of
 from sequencer.state_machine._codec._state import StateCodec
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
+from sequencer.state_machine._lazy_imports import load_lazy_imports
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._random import Random
 from sequencer.state_machine._routes import check_machines, make_routes
@@ -43,6 +44,7 @@ class RunningMachines:
 
     def __init__(self, classes: Sequence[type[StateMachine]], service: int) -> None:
         self.classes = tuple(classes)
+        load_lazy_imports(module.__name__ for module in self.modules())
         self._service = service
         self.payloads = check_machines(self.classes)
         """For each state machine, the payload types of its timers, by name."""

@@ -5,7 +5,6 @@ place. So no table can be shared, deleted, or missing from a digest.
 """
 
 import hashlib
-import typing
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
@@ -16,6 +15,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec.msgpack import encode
 
+from sequencer._annotations import class_hints
 from sequencer._native import Rows, may_be_too_long
 from sequencer._system._background import give_way
 from sequencer.state_machine._codec._outline import Place, describe
@@ -132,7 +132,10 @@ class TableType:
     def __init__(self, annotation: Any, path: str) -> None:  # noqa: ANN401  # a type
         self.annotation, self.path = annotation, path
         self.cls: type[BaseTable] = get_origin(annotation) or annotation
-        shape = shape_of(annotation)
+        try:
+            list(shapes_in(shape := shape_of(annotation)))
+        except NameError as error:
+            raise MisuseError(f"{error}; define or import the name at run time too", path=path) from error
         if not isinstance(shape, Stored):
             text = f"declare the types of its keys and values, as in `{self.cls.__name__}[str, int]`"
             if self.cls is Requests:
@@ -290,7 +293,7 @@ def tables_of(cls: type) -> Mapping[str, TableType]:
     if (found := _PREPARED.get(cls)) is not None:
         return found
     try:
-        hints = typing.get_type_hints(cls, include_extras=True)
+        hints = class_hints(cls, include_extras=True)
     except Exception:  # noqa: BLE001  # the start reports this, unless the class saves its state itself
         return {}
     hints = {

@@ -42,7 +42,7 @@ def instances_in(value: object) -> Iterator[Any]:
         if (names := field_names(type(one))) is not None:
             yield one
             waiting.extend(getattr(one, name, None) for name in names)
-        elif isinstance(one, dict):
+        elif isinstance(one, dict | frozendict):
             waiting.extend((*one, *one.values()))
         elif isinstance(one, list | tuple | set | frozenset | deque):
             waiting.extend(one)

@@ -37,7 +37,7 @@ def _repair(value: object) -> object:
         return NOT_FINITE[str(value)]
     if isinstance(value, list | tuple):
         return type(value)(map(_repair, value))
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         return {_key(_repair(key)): _repair(inner) for key, inner in value.items()}
     return value
 

@@ -2,12 +2,13 @@
 
 import os
 from collections.abc import Iterable, Sequence
-from inspect import get_annotations, getsourcelines
+from inspect import getsourcelines
 from types import ModuleType
 from typing import Final
 
 import msgspec
 
+from sequencer._annotations import annotations_of
 from sequencer.errors import ConfigError
 from sequencer.state_machine import Kernel, StateMachine, schema_of
 from sequencer.state_machine.linted_modules import modules_of
@@ -100,7 +101,7 @@ def _find_shared_schemas(modules: Iterable[ModuleType]) -> dict[ModuleType, list
                 continue
             schema = schema_of(cls, cls.__qualname__)
             other = known.setdefault(schema[:2], cls)
-            if get_annotations(cls) != get_annotations(other):
+            if other is not cls and annotations_of(cls) != annotations_of(other):
                 leak = Leak(
                     line=getsourcelines(cls)[1],
                     column=1,

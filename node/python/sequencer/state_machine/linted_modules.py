@@ -13,12 +13,14 @@ from types import ModuleType
 
 from sequencer.errors import ConfigError
 from sequencer.state_machine import StateMachine
+from sequencer.state_machine._lazy_imports import load_lazy_imports
 
 _LIBRARIES = frozenset(("site-packages", "dist-packages"))
 
 
 def modules_of(classes: Sequence[type[StateMachine]]) -> dict[ModuleType, str]:
     """Return the modules with the code of state machines, and their sources."""
+    load_lazy_imports(cls.__module__ for cls in classes)
     own = [sys.modules[cls.__module__] for cls in classes]
     bases = [sys.modules[base.__module__] for cls in classes for base in cls.__mro__]
     waiting = [*own, *(base for base in bases if _is_beside(base, own))]

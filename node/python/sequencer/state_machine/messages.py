@@ -7,7 +7,6 @@ version; in an array, add it at the end. Any other change needs a new version an
 """
 
 import sys
-import typing
 from collections.abc import Callable
 from functools import cache
 from types import UnionType
@@ -15,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, Union, get_args, get
 
 import msgspec
 
-from sequencer._annotations import signature_of
+from sequencer._annotations import method_hints, resolved, signature_of
 from sequencer.state_machine._codec._field_types import find_in_type
 from sequencer.state_machine._errors import MisuseError
 
@@ -161,7 +160,7 @@ def message_classes[S: msgspec.Struct](answer: TypeForm[S]) -> dict[int, type[S]
 
 def classes_in[S: msgspec.Struct](messages: TypeForm[S]) -> tuple[type[S], ...]:
     """Return the members of a union, or the one class that is given."""
-    form: Any = messages
+    form = resolved(messages)
     return get_args(form) if get_origin(form) in (Union, UnionType) else (form,)
 
 
@@ -184,7 +183,7 @@ def check_fields(struct: type[msgspec.Struct], path: str) -> None:
 
 def _old_struct(function: Callable[..., object], path: str) -> type[msgspec.Struct]:
     parameters = list(signature_of(function).parameters)
-    hints = typing.get_type_hints(function)
+    hints = method_hints(function)
     old = hints.get(parameters[0]) if len(parameters) == 1 else None
     if not (isinstance(old, type) and issubclass(old, msgspec.Struct)):
         raise MisuseError(

@@ -125,6 +125,9 @@ class _Names:
     imported: dict[str, str] = field(default_factory=dict)
     sets: set[str] = field(default_factory=set)
     """Names, and attributes of `self`, that hold sets."""
+    set_types: set[str] = field(
+        default_factory=lambda: {"set", "frozenset", "Set", "AbstractSet", "FrozenSet"}
+    )
     timers: set[str] = field(default_factory=set)
     defaults: set[str] = field(default_factory=set)
     """Attributes of `self` that hold a `defaultdict`."""
@@ -160,9 +163,11 @@ def _learn(node: ast.AST, names: _Names) -> None:
         case ast.ImportFrom(module=str(module), names=aliases):
             for alias in aliases:
                 names.imported[alias.asname or alias.name] = f"{module}.{alias.name}"
-        case ast.AnnAssign(target=target, annotation=annotation) if _is_set_type(annotation):
+        case ast.TypeAlias(name=ast.Name(id=name), value=value) if _is_set_type(value, names):
+            names.set_types.add(name)
+        case ast.AnnAssign(target=target, annotation=annotation) if _is_set_type(annotation, names):
             names.sets.add(_key(target))
-        case ast.arg(arg=name, annotation=ast.expr() as annotation) if _is_set_type(annotation):
+        case ast.arg(arg=name, annotation=ast.expr() as annotation) if _is_set_type(annotation, names):
             names.sets.add(name)
         case ast.Assign(targets=targets, value=value) if _is_set(value, names):
             names.sets.update(_key(target) for target in targets)
@@ -188,12 +193,12 @@ def _key(target: ast.expr) -> str:
             return ""
 
 
-def _is_set_type(annotation: ast.expr) -> bool:
+def _is_set_type(annotation: ast.expr, names: _Names) -> bool:
     match annotation:
-        case ast.Name(id="set" | "frozenset" | "Set" | "AbstractSet" | "FrozenSet"):
-            return True
+        case ast.Name(id=name):
+            return name in names.set_types
         case ast.Subscript(value=value):
-            return _is_set_type(value)
+            return _is_set_type(value, names)
         case _:
             return False
 

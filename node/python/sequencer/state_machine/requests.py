@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import msgspec
 from msgspec.msgpack import encode
 
+from sequencer._annotations import resolved
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine.log_time import to_datetime
 from sequencer.state_machine.tables import BaseTable
@@ -54,7 +55,9 @@ class Request(msgspec.Struct, frozen=True):
 def request_field(message: type[msgspec.Struct]) -> str:
     """Return the name of a message's first field of the type `Request`; empty if it has none."""
     try:
-        return next((one.name for one in msgspec.structs.fields(message) if one.type is Request), "")
+        return next(
+            (one.name for one in msgspec.structs.fields(message) if resolved(one.type) is Request), ""
+        )
     except NameError, TypeError:
         # Whoever decodes the class reports this.
         return ""

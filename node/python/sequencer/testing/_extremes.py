@@ -68,7 +68,7 @@ def _vary(value: Any, kind: inspect.Type) -> Iterator[Any]:  # noqa: ANN401  # a
             yield from (type(value)(), value * 2, value * 1000)
             for item in value[:1]:
                 yield from (type(value)([one, *value[1:]]) for one in _vary(item, kind.item_type))
-        case inspect.DictType() if isinstance(value, dict):
+        case inspect.DictType() | inspect.FrozenDictType() if isinstance(value, dict | frozendict):
             yield {}
             for key in list(value)[:1]:
                 yield from ({one: value[key]} for one in _vary(key, kind.key_type))

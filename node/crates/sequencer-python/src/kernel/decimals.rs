@@ -7,7 +7,7 @@ use std::cell::Cell;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyInt, PyList, PyString, PyTuple, PyType};
+use pyo3::types::{PyDict, PyFrozenDict, PyInt, PyList, PyString, PyTuple, PyType};
 use pyo3::{ffi, intern};
 
 /// Digits of each result.
@@ -109,6 +109,10 @@ impl Amounts {
         }
         let mut fit = true;
         if let Ok(items) = value.cast::<PyDict>() {
+            for (key, item) in items {
+                fit &= self.fit(&key)? && self.fit(&item)?;
+            }
+        } else if let Ok(items) = value.cast::<PyFrozenDict>() {
             for (key, item) in items {
                 fit &= self.fit(&key)? && self.fit(&item)?;
             }

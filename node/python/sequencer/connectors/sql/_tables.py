@@ -10,6 +10,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 from uuid import UUID
 
+from sequencer._annotations import resolved
 from sequencer.errors import ConfigError
 
 KINDS: Final = (str, int, bool, float, bytes, Decimal, datetime, date, UUID)
@@ -70,6 +71,7 @@ class Table:
         return f"Table({self.name}: {declaration(self)})"
 
     def _column(self, name: str, given: object) -> Column:
+        given = resolved(given)
         is_union = typing.get_origin(given) in (types.UnionType, typing.Union)
         members = typing.get_args(given) if is_union else (given,)
         match [member for member in members if member is not types.NoneType]:

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, ClassVar, NamedTuple, get_origin
 
-from sequencer._annotations import method_hints
+from sequencer._annotations import class_hints, method_hints
 from sequencer.state_machine._codec._field_types import Found, find_in_type
 from sequencer.state_machine._codec._plain_form import readable
 from sequencer.state_machine._codec._round_trip import (
@@ -30,7 +30,7 @@ def declared_types(cls: type) -> dict[str, Any]:
         MisuseError: A name in them cannot be resolved.
     """
     try:
-        hints = typing.get_type_hints(cls)
+        hints = class_hints(cls)
     except NameError as error:
         raise MisuseError(
             f"{error}; annotations are resolved when the state machine starts, so define or import the name at run "

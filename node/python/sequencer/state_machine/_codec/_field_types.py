@@ -34,6 +34,10 @@ def find_in_type(annotation: Any, path: str) -> Found:  # noqa: ANN401  # types 
     except (TypeError, NameError, ValueError) as error:
         more = "; in state, a union may also consist of messages" if "must be tagged" in str(error) else ""
         raise MisuseError(f"its type is not supported: {error}{more}", path=path) from error
+    except RecursionError:
+        raise MisuseError(
+            "an alias in its type contains itself; use a struct for that part", path=path
+        ) from None
     has_sets = has_sets_in_classes = False
     unreadable: dict[str, None] = {}
     seen: set[type] = set()
@@ -44,6 +48,8 @@ def find_in_type(annotation: Any, path: str) -> Found:  # noqa: ANN401  # types 
             has_sets_in_classes |= is_in_class
         elif isinstance(kind, types.AnyType):
             unreadable["Any (or object)"] = None
+        elif isinstance(kind, types.FrozenDictType):
+            unreadable["frozendict (use dict)"] = None
         elif isinstance(kind, types.CustomType) and kind.cls is not deque:
             unreadable[kind.cls.__name__] = None
         is_in_class |= isinstance(kind, _CLASSES)

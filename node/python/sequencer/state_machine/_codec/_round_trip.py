@@ -22,6 +22,7 @@ from uuid import UUID
 
 import msgspec
 
+from sequencer._annotations import class_hints, resolved
 from sequencer._native import TypeWalk
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import is_message, schema_of
@@ -352,7 +353,7 @@ UNKNOWN = Leaf(*ATOMS)
 
 def shape_of(annotation: Any) -> Shape:  # noqa: ANN401  # types of types are what they are
     """Convert an annotation to its shape."""
-    return _shape_of(annotation, {})
+    return _shape_of(resolved(annotation), {})
 
 
 def _shape_of(annotation: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  # as above
@@ -374,8 +375,8 @@ def _read(annotation: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  #
         return Clock(annotation)
     if isinstance(annotation, TypeVar):
         return UNKNOWN
-    if (alias := getattr(annotation, "__supertype__", getattr(annotation, "__value__", None))) is not None:
-        return _shape_of(alias, known)
+    if (alias := getattr(annotation, "__supertype__", None)) is not None:
+        return _shape_of(resolved(alias), known)
     if origin in (Annotated, typing.Required, typing.NotRequired, typing.Final):
         (shape,) = read(arguments[0])
         shape.is_judged |= any(isinstance(it, msgspec.Meta) for it in arguments[1:])
@@ -410,27 +411,28 @@ def _read(annotation: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  #
             _ITEMS.get(cls, set if issubclass(cls, typing.AbstractSet) else list),
             read(*(arguments or (Any,)))[0],
         )
-    return _shape_of_class(cls, known)
+    return _shape_of_class(annotation, known)
 
 
-def _shape_of_class(cls: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  # a type
-    if cls in known:
-        return known[cls]
+def _shape_of_class(form: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  # a class, perhaps with arguments
+    if form in known:
+        return known[form]
+    cls = get_origin(form) or form
     is_class = (
         issubclass(cls, msgspec.Struct) or dataclasses.is_dataclass(cls) or hasattr(cls, "__attrs_attrs__")
     )
     if typing.is_typeddict(cls):
-        record = known[cls] = Record({})
-        record.fields.update(_fields_of(cls, known))
+        record = known[form] = Record({})
+        record.fields.update(_fields_of(form, known))
         return record
     if is_class or hasattr(cls, "_fields"):
-        known[cls] = Fields(cls, lambda: _fields_of(cls, known))
-        return known[cls]
+        known[form] = Fields(cls, lambda: _fields_of(form, known))
+        return known[form]
     return UNKNOWN
 
 
-def _fields_of(cls: Any, known: dict[Any, Shape]) -> dict[str, Shape]:  # noqa: ANN401  # a type
-    hints = typing.get_type_hints(cls, include_extras=True)
+def _fields_of(form: Any, known: dict[Any, Shape]) -> dict[str, Shape]:  # noqa: ANN401  # a type
+    cls, hints = get_origin(form) or form, class_hints(form, include_extras=True)
     names = getattr(cls, "__struct_fields__", None) or getattr(cls, "_fields", None)
     if dataclasses.is_dataclass(cls):
         names = [field.name for field in dataclasses.fields(cls)]
