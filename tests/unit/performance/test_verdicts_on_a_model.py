@@ -3,6 +3,7 @@
 import pytest
 from sequencer.node.status import decode_status
 from sequencer.performance import VerdictKind as Kind
+from sequencer.performance._growth import find_growth
 from support.expected import expect
 from support.queue_model import BID, CANCEL, FOREIGN, FRAME_BYTES, GIB, STEP_S, Model, Replica
 
@@ -428,3 +429,9 @@ def test_a_wrong_sample_does_not_break_the_verdicts(data):
     model.run(12, lambda: model.send(data))
     model.run(12, lambda: model.send(data) if model.steps % 20 == 9 else None)
     assert state(model.run(15)) == "ok"
+
+
+@pytest.mark.parametrize(("observed_h", "forecast_h"), [(0.1, 6), (1, 24), (3, 24), (24, 168), (72, 168)])
+def test_a_day_of_steady_growth_is_forecast_for_a_week(observed_h, forecast_h):
+    points = [(at_s, at_s * 2**20) for at_s in range(0, round(observed_h * 3600) + 1, 30)]
+    assert find_growth(points, span_s_min=300)[0].forecast_s == forecast_h * 3600

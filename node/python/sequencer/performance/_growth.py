@@ -9,8 +9,10 @@ _SPANS_S: Final = (86_400.0, 3600.0, 900.0, 240.0)
 _POINTS: Final = 24
 _BYTES_MIN: Final = 16 * 2**20
 _AGREEMENT: Final = 0.8
-_FORECAST_S_MAX: Final = 86_400.0
+_DAY_S: Final = 86_400.0
 _FORECAST_SPANS: Final = 60
+_LONG_FORECAST_SPANS: Final = 7
+"""Beyond a day, a forecast needs more evidence, since the load changes with the time of day."""
 
 
 class Growth(NamedTuple):
@@ -22,7 +24,7 @@ class Growth(NamedTuple):
     @property
     def forecast_s(self) -> float:
         """Time ahead for which this much evidence allows a forecast."""
-        return min(_FORECAST_S_MAX, _FORECAST_SPANS * self.span_s)
+        return max(min(_DAY_S, _FORECAST_SPANS * self.span_s), _LONG_FORECAST_SPANS * self.span_s)
 
 
 def find_growth(points: Sequence[tuple[float, float]], *, span_s_min: float) -> list[Growth]:
