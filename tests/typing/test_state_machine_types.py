@@ -127,8 +127,8 @@ def test_a_validator_and_an_answer_cannot_act() -> None:
 def test_only_structs_are_messages() -> None:
     with pytest.raises(MisuseError):
 
-        @message(schema=5)
-        class Wrong: ...  # type: ignore[type-var]  # a plain class
+        @message(schema=5)  # type: ignore[type-var]  # a plain class
+        class Wrong: ...
 
 
 def test_an_upcaster_makes_the_present_message() -> None:

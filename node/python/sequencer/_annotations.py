@@ -6,10 +6,12 @@ contains itself stays, and `msgspec` refuses that.
 
 import inspect
 import operator
+import sys
 import typing
 from annotationlib import Format, get_annotations
+from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
-from types import NoneType, SimpleNamespace, get_original_bases
+from types import SimpleNamespace, get_original_bases
 from typing import Annotated, Any, Literal, TypeAliasType, TypeVar, get_args, get_origin
 
 
@@ -19,6 +21,8 @@ def resolved(form: Any, bound: Mapping[Any, Any] = frozendict(), within: tuple[o
     Raises:
         NameError: A name in an alias cannot be resolved.
     """
+    if isinstance(form, type):
+        return form
     if isinstance(form, TypeVar):
         return bound.get(form, form)
     origin, given = get_origin(form), get_args(form)
@@ -29,18 +33,24 @@ def resolved(form: Any, bound: Mapping[Any, Any] = frozendict(), within: tuple[o
         return form if inner is given[0] else Annotated[inner, *given[1:]]
     arguments = tuple(resolved(one, bound, within) for one in given)
     if isinstance(alias := origin or form, TypeAliasType) and alias not in within:
-        value = alias.__value__
-        return resolved(
-            NoneType if value is None else value, _bind(alias.__type_params__, arguments), (*within, alias)
+        # The value may have names in quotes.
+        one, names = (
+            SimpleNamespace(__annotations__={"it": alias.__value__}),
+            sys.modules.get(alias.__module__ or ""),
         )
+        value = typing.get_type_hints(one, vars(names) if names else {}, include_extras=True)["it"]
+        return resolved(value, _bind(alias.__type_params__, arguments), (*within, alias))
     if all(map(operator.is_, arguments, given, strict=True)):
         return form
     return origin[arguments[0] if len(arguments) == 1 else arguments]
 
 
 def _bind(variables: tuple[Any, ...], arguments: tuple[Any, ...]) -> dict[Any, Any]:
-    defaults = {one: resolved(one.__default__) for one in variables if one.has_default()}
-    return defaults | dict(zip(variables, arguments, strict=False))
+    bound = dict(zip(variables, arguments, strict=False))
+    for one in variables[len(arguments) :]:
+        if one.has_default():
+            bound[one] = resolved(one.__default__, bound)
+    return bound
 
 
 def class_hints(form: Any, *, include_extras: bool = False) -> dict[str, Any]:  # noqa: ANN401  # a type
@@ -49,15 +59,23 @@ def class_hints(form: Any, *, include_extras: bool = False) -> dict[str, Any]:  
     Raises:
         NameError: A name cannot be resolved.
     """
-    cls, bounds = get_origin(form) or form, dict(_bounds(form))
-    hints = typing.get_type_hints(cls, include_extras=True)
-    for name, hint in hints.items():
-        owners = (one for one in cls.__mro__ if bounds.get(one) and name in annotations_of(one))
-        hints[name] = resolved(hint, bounds.get(next(owners, None), {}))
+    hints = typing.get_type_hints(get_origin(form) or form, include_extras=True)
+    hints = {name: resolved(hint, variables_of(form, name)) for name, hint in hints.items()}
     return hints if include_extras else without_extras(hints)
 
 
-def _bounds(form: Any) -> Iterator[tuple[type | None, dict[Any, Any]]]:  # noqa: ANN401  # a type
+def variables_of(form: Any, member: str) -> Mapping[Any, Any]:  # noqa: ANN401  # a type
+    """Return the values of the type variables that an attribute or a method of a class may name."""
+    return ChainMap(
+        *(
+            bound
+            for cls, bound in _bounds(form)
+            if bound and (member in vars(cls) or member in annotations_of(cls))
+        )
+    )
+
+
+def _bounds(form: Any) -> Iterator[tuple[type, dict[Any, Any]]]:  # noqa: ANN401  # a type
     """Yield a class and its bases, each with the values of its type variables."""
     cls = get_origin(form) or form
     if isinstance(cls, type):
@@ -67,10 +85,10 @@ def _bounds(form: Any) -> Iterator[tuple[type | None, dict[Any, Any]]]:  # noqa:
                 yield from _bounds(resolved(base, bound))
 
 
-def without_extras(hints: Mapping[str, Any]) -> dict[str, Any]:
+def without_extras(hints: Mapping[str, Any], bound: Mapping[Any, Any] = frozendict()) -> dict[str, Any]:
     """Resolve the aliases in some types, and then remove `Annotated` at any depth."""
     return typing.get_type_hints(
-        SimpleNamespace(__annotations__={name: resolved(one) for name, one in hints.items()})
+        SimpleNamespace(__annotations__={name: resolved(one, bound) for name, one in hints.items()})
     )
 
 
@@ -91,7 +109,7 @@ def signature_of(function: Callable[..., object]) -> inspect.Signature:
     return inspect.signature(function, annotation_format=Format.STRING)
 
 
-def method_hints(method: Callable[..., object]) -> dict[str, Any]:
+def method_hints(method: Callable[..., object], bound: Mapping[Any, Any] = frozendict()) -> dict[str, Any]:
     """Return the annotations of a method as types, also if it hides a module, as in `def order(self, it: order.New)`.
 
     Raises:
@@ -108,5 +126,5 @@ def method_hints(method: Callable[..., object]) -> dict[str, Any]:
         )
         enclosing = {name: cell.cell_contents for name, cell in cells}
         hints = typing.get_type_hints(SimpleNamespace(__annotations__=texts), plain.__globals__, enclosing)
-        return without_extras(hints)
-    return without_extras(typing.get_type_hints(method))
+        return without_extras(hints, bound)
+    return without_extras(typing.get_type_hints(method), bound)

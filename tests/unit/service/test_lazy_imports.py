@@ -42,6 +42,7 @@ FORMS = {
     "import prices\nlazy import prices.rates": "prices.rates.FEE",
     "lazy import prices.rates as rates": "rates.FEE",
     "lazy from prices import rates": "rates.FEE",
+    "lazy from prices import fee": "fee",
     "lazy from prices.rates import FEE": "FEE",
     "__lazy_modules__ = ['prices.rates']\nfrom prices.rates import FEE": "FEE",
 }
@@ -51,9 +52,12 @@ FORMS = {
 def project(request, tmp_path):
     def write(name, fee):
         (tmp_path / name / "prices").mkdir(parents=True)
-        (tmp_path / name / "prices/__init__.py").touch()
+        (tmp_path / name / "prices/__init__.py").write_text(
+            "lazy from .fee import fee\nlazy from .optional import X\n"
+        )
+        (tmp_path / name / "prices/fee.py").write_text("from prices.rates import FEE as fee\n")
         # Each of the two modules imports the other.
-        (tmp_path / name / "prices/rates.py").write_text(f"lazy from shop import Pay\n{fee}\n")
+        (tmp_path / name / "prices/rates.py").write_text(f"from shop import Pay\n{fee}\n")
         (tmp_path / name / "shop.py").write_text(
             SHOP.format(statement=request.param, fee=FORMS[request.param])
         )

@@ -13,7 +13,7 @@ from sequencer.testing import MemoryLog
 
 HEAD = """
 from decimal import Decimal
-from typing import Annotated
+from typing import TypedDict
 from msgspec import Struct
 from sequencer.gateway import Gateway, State
 from sequencer.state_machine import *
@@ -26,6 +26,18 @@ class Box[T](Struct, frozen=True):
 
 class Money(Box[Amount], frozen=True):
     pass
+
+class Entry[T](TypedDict):
+    value: T
+
+class Booked(Entry[Amount]):
+    pass
+
+class Bounded[T: Decimal](Struct):
+    value: T
+
+type Pairs[K, V = K] = list[tuple[K, V]]
+type Quoted = list["Money"]
 
 @message(schema=101)
 class Go(Struct, frozen=True):
@@ -62,6 +74,10 @@ def define(monkeypatch):
         ("dict[str, Box[Amount]]", "Box(0)"),
         ("dict[str, Money]", "Money(0)"),
         ("dict[str, tuple[Box[int], Box[Decimal]]]", "(Box(True), Box(Decimal(2)))"),
+        ("Book[Booked]", "{'value': 0}"),
+        ("Book[Bounded]", "Bounded(0)"),
+        ("Book[Pairs[Amount]]", "[(Decimal(1), 0)]"),
+        ("Book[Quoted]", "[Money(0)]"),
         ("Table[str, Box[Amount]]", "Box(Decimal('1.50'))"),
     ],
 )
@@ -115,6 +131,34 @@ def test_the_payload_of_a_timer_has_the_type_of_its_alias(define):
     log.start(code.Keeper)
     with pytest.raises(PoisonError, match="must be Decimal, not float"):
         log.publish(code.Go())
+
+
+def test_a_generic_base_has_the_types_of_its_subclass(define):
+    code = define("""
+class Fees[T](StateMachine):
+    kept: list[T]
+    def __init__(self):
+        self.kept = []
+    @on_timer("due")
+    def due(self, amount: T, ctx: Context) -> None:
+        self.kept.append(amount * 2)
+
+class Keeper(Fees[Amount]):
+    @handles(Go)
+    def go(self, go: Go, ctx: Context) -> None:
+        ctx.schedule("due", at=ctx.time_ns, payload=Decimal(15))
+
+class Base[T](Gateway):
+    balances: State[Book[T]]
+
+class Door(Base[Amount]):
+    pass
+""")
+    service = (log := MemoryLog()).start(code.Keeper)
+    log.publish(code.Go())
+    log.advance(1)
+    assert service.machine(code.Keeper).kept == [Decimal(30)]
+    assert state_types(code.Door) == {"balances": dict[str, Decimal]}
 
 
 @pytest.mark.parametrize(("returned", "holds"), [("Verdict", False), ("Missing", True)])

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
 
-from sequencer._annotations import annotations_of, resolved, without_extras
+from sequencer._annotations import annotations_of, resolved, variables_of, without_extras
 from sequencer.state_machine import MisuseError, StateMachine
 from sequencer.state_machine._codec._kept import Kept, join_attributes
 from sequencer.state_machine._codec._outline import compare_versions, message_versions
@@ -48,7 +48,7 @@ def state_types(cls: type) -> dict[str, Any]:
                     raise MisuseError(text, path=f"{cls.__qualname__}.{name}") from error
                 continue
             if _MARK in getattr(hint, "__metadata__", ()):
-                found |= without_extras({name: hint})
+                found |= without_extras({name: hint}, variables_of(cls, name))
     return found
 
 

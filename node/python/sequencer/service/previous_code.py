@@ -164,12 +164,15 @@ class _Scope(MetaPathFinder):
         level: int = 0,
     ) -> object:
         """Do the same for `lazy`. Python would look the plain name up among the modules of the own version."""
-        if level == 0 and self._owns(name):
-            if not fromlist:
-                return self._import(name)
-            name = f"{self.package}.{name}"
-        # Python refuses this call from within a function.
-        return eval("__lazy_import__(*given)", {"given": (name, globals, locals, fromlist, level)})  # noqa: S307
+        # Python refuses a call of its own `__lazy_import__` from within a function.
+        scope: dict[str, object] = {"given": (globals, locals, fromlist, level)}
+        is_own = level == 0 and self._owns(name)
+        inside, top = f"{self.package}.{name}" if is_own else name, name.partition(".")[0]
+        if is_own and not fromlist:
+            exec(f"lazy import {inside}\nlazy from {self.package} import {top} as found", scope)  # noqa: S102
+        else:
+            exec(f"found = __lazy_import__({inside!r}, *given)", scope)  # noqa: S102
+        return scope["found"]
 
 
 class _Loader(SourceFileLoader):

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from sequencer._annotations import method_hints, signature_of
+from sequencer._annotations import method_hints, signature_of, variables_of
 from sequencer.state_machine._context import Context, Moment
 from sequencer.state_machine._errors import MisuseError
 
@@ -142,7 +142,7 @@ def hints_of(cls: type, attribute: str) -> dict[str, Any]:
         MisuseError: A name cannot be resolved.
     """
     try:
-        return method_hints(getattr(cls, attribute))
+        return method_hints(getattr(cls, attribute), variables_of(cls, attribute))
     except NameError as error:
         raise MisuseError(
             f"{error}; annotations are resolved when the state machine starts, so define or import the name at run "

@@ -22,11 +22,20 @@ def load_lazy_imports(modules: Iterable[str]) -> None:
         for name in pending:
             if (top := name.partition(".")[0]) in packages or _is_of_project(top):
                 try:
-                    import_module(name)
+                    _load(name)
                 except ModuleNotFoundError as error:
-                    # `lazy from rates import fee` also lists `rates.fee`, which need not be a module.
-                    if error.name != name:
+                    # An optional module may be missing. And `lazy from rates import fee` also lists `rates.fee`.
+                    if not f"{name}.".startswith(f"{error.name}."):
                         raise
+
+
+def _load(name: str) -> None:
+    parent, _, last = name.rpartition(".")
+    if parent and last in vars(package := import_module(parent)):
+        # The name may be a lazy one of the package, which the import of a module of that name would replace.
+        setattr(package, last, getattr(package, last))
+    else:
+        import_module(name)
 
 
 def _is_of_project(top: str) -> bool:

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, ClassVar, NamedTuple, get_origin
 
-from sequencer._annotations import class_hints, method_hints
+from sequencer._annotations import class_hints, method_hints, variables_of
 from sequencer.state_machine._codec._field_types import Found, find_in_type
 from sequencer.state_machine._codec._plain_form import readable
 from sequencer.state_machine._codec._round_trip import (
@@ -52,7 +52,7 @@ def holder(name: str, *tables: tuple[str, Any]) -> type[StateMachine]:
 
 def _hook_type(cls: type[StateMachine]) -> dict[str, Any]:
     restore = typing.cast(Any, cls).restore
-    hints = method_hints(restore)
+    hints = method_hints(restore, variables_of(cls, "restore"))
     hints.pop("return", None)
     if len(hints) != 1:
         raise MisuseError(

@@ -374,7 +374,7 @@ def _read(annotation: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  #
     if annotation in (datetime, time):
         return Clock(annotation)
     if isinstance(annotation, TypeVar):
-        return UNKNOWN
+        return UNKNOWN if annotation.__bound__ is None else _shape_of(resolved(annotation.__bound__), known)
     if (alias := getattr(annotation, "__supertype__", None)) is not None:
         return _shape_of(resolved(alias), known)
     if origin in (Annotated, typing.Required, typing.NotRequired, typing.Final):
