@@ -32,6 +32,8 @@ class Provisioner:
     def __init__(self, server: str, pki: str, folder: str) -> None:
         self._server, self._folder = server, Path(folder)
         self._tls = ssl.create_default_context(cafile=f"{pki}/ca.crt")
+        # Like that of some real clusters, the CA has no key usage.
+        self._tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         self._tls.load_cert_chain(f"{pki}/admin.crt", f"{pki}/admin.key")
 
     def turn(self) -> None:
