@@ -42,6 +42,8 @@ def check_rust(toolchain: Path) -> bool:
     packages = tomllib.loads((NODE / "Cargo.lock").read_text(encoding="utf-8"))["package"]
     ring = next(one["version"] for one in packages if one["name"] == "ring").replace(".", "_")
     command = ["cargo", "check", "--quiet", "--locked", "--package", "sequencer-python"]
+    # The compiler of conda-forge is older than the one that the crates ask for.
+    command.append("--ignore-rust-version")
     # Its own folder keeps the other builds current, and waits for none of them.
     command += ["--target-dir", "target/platforms"]
     for target in TARGETS:
