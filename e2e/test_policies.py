@@ -14,6 +14,7 @@ from e2e.exchange import GATEWAY
 
 pytestmark = [pytest.mark.soak, pytest.mark.alone]
 
+LOOK = "See `kubectl --namespace exchange describe networkpolicies`."
 LISTENING = """
 import pathlib
 rows = [row.split() for name in ("tcp", "tcp6") for row in pathlib.Path("/proc/net", name).read_text().splitlines()[1:]]
@@ -68,7 +69,12 @@ def test_only_declared_ports_are_open_until_the_user_has_a_policy(exchange):
     port = int(run("get", "sms", GATEWAY, "--output=jsonpath={.spec.network.port}"))
     listening, declared = python(gateway, LISTENING), sorted((port, 9464))
     assert len(listening) > len(declared), "the gateway has no port for its relay"
-    until("other pods reach only the declared ports", lambda: reached_from("risk-0") == declared, limit_s=60)
+    until(
+        "other pods reach only the declared ports",
+        lambda: reached_from("risk-0") == declared,
+        limit_s=60,
+        look=LOOK,
+    )
     assert reached_from(f"{GATEWAY}-1") == listening
 
     def disturb(trading):
@@ -81,4 +87,4 @@ def test_only_declared_ports_are_open_until_the_user_has_a_policy(exchange):
     assert proof.faults == []
 
     exchange.namespace.apply(OWN_POLICY)
-    until("the user's policy is the only one", lambda: reached_from("risk-0") == [], limit_s=90)
+    until("the user's policy is the only one", lambda: reached_from("risk-0") == [], limit_s=90, look=LOOK)
