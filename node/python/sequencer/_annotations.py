@@ -34,11 +34,9 @@ def resolved(form: Any, bound: Mapping[Any, Any] = frozendict(), within: tuple[o
     arguments = tuple(resolved(one, bound, within) for one in given)
     if isinstance(alias := origin or form, TypeAliasType) and alias not in within:
         # The value may have names in quotes.
-        one, names = (
-            SimpleNamespace(__annotations__={"it": alias.__value__}),
-            sys.modules.get(alias.__module__ or ""),
-        )
-        value = typing.get_type_hints(one, vars(names) if names else {}, include_extras=True)["it"]
+        holder = SimpleNamespace(__annotations__={"it": alias.__value__})
+        module = sys.modules.get(alias.__module__ or "")
+        value = typing.get_type_hints(holder, vars(module) if module else {}, include_extras=True)["it"]
         return resolved(value, _bind(alias.__type_params__, arguments), (*within, alias))
     if all(map(operator.is_, arguments, given, strict=True)):
         return form

@@ -22,8 +22,8 @@ def policy_name(service: str) -> str:
 def policy_spec(facts: ServiceFacts) -> JsonObject | None:
     """Build the spec of the policy; None if the service gets none."""
     is_there = (KIND, policy_name(facts.owner.name)) in facts.objects
-    is_wanted = is_there or (facts.identity is not None and facts.identity.has_policies)
-    if not is_wanted or (not is_there if facts.is_guarded is None else facts.is_guarded):
+    may_create = facts.is_guarded is not None and facts.identity is not None and facts.identity.has_policies
+    if facts.is_guarded or not (is_there or may_create):
         return None
     own = {"matchLabels": {SERVICE_LABEL: facts.owner.name}}
     ports = [METRICS_PORT, *(() if facts.spec.network is None else (facts.spec.network.port,))]
