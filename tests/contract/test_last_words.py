@@ -52,6 +52,26 @@ def test_a_replica_names_its_code_and_ends_with_the_sentence_that_released_opera
     assert pod.last_error.startswith("No state machine handles")
 
 
+@pytest.mark.parametrize("depth", [0, 40])
+def test_a_crash_names_class_and_line_but_no_value(tmp_path, depth):
+    calls = "".join(f"def f{at}(): f{at + 1}()\n" for at in range(depth))
+    (tmp_path / "crashing.py").write_text(
+        "from sequencer.gateway import Gateway\n"
+        "def fail(): raise LookupError('no «account»\\n' + 'marked'.upper())\n"
+        f"{calls}f{depth} = fail\n"
+        "class Door(Gateway):\n"
+        "    def __init__(self, config=None): f0()\n"
+    )
+    with socket.create_server(("127.0.0.1", 0)) as node:
+        place = "--connect", f"127.0.0.1:{node.getsockname()[1]}", "--cluster", uuid4(), "--state", tmp_path
+        words = "gateway", "run", "crashing:Door", "--group", "door", "--name", "east", *place
+        written = "\n".join(last_words(*words, PYTHONPATH=str(tmp_path)))
+    # The kubelet keeps only the end.
+    pod = crashed(written[-2048:])
+    assert "MARKED" in written and "MARKED" not in repr(pod)
+    assert "LookupError in crashing.py, line 2" in pod.trouble
+
+
 @pytest.mark.parametrize(
     ("error", "reason"),
     [(own_error, "Diverged"), (changed_code_error, "CodeDiffers"), (taken_over_error, "ReplicasNotReady")],

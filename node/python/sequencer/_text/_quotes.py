@@ -6,6 +6,8 @@ pattern in `plan/wordings.py`.
 """
 
 import re
+import traceback
+from pathlib import Path
 from typing import Any, Final
 
 QUOTED: Final = re.compile("«(?:»»|[^»])*»?")
@@ -22,6 +24,14 @@ def quoted(text: object) -> str:
 def describe_exception(error: BaseException) -> str:
     """Return the class of an exception and its marked text."""
     return f"{type(error).__name__}: {quoted(error)}"
+
+
+def locate_exception(error: BaseException) -> str:
+    """Return the class of an exception and its last line outside of libraries, without its text."""
+    places = traceback.extract_tb(error.__traceback__)
+    own = [one for one in places if "site-packages" not in one.filename and "/lib/python" not in one.filename]
+    where = [f" in {Path(place.filename).name}, line {place.lineno}" for place in (own or places)[-1:]]
+    return type(error).__name__ + "".join(where)
 
 
 def without_values(found: Any) -> Any:  # noqa: ANN401  # JSON

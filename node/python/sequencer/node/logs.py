@@ -19,6 +19,7 @@ from typing import Any, Final, TextIO
 
 from sequencer._problems import class_code, problem_of
 from sequencer._text._printable import printable, printable_lines
+from sequencer._text._quotes import locate_exception
 from sequencer.errors import SequencerError
 
 _PAIR: Final = re.compile(r'([\w.-]+)=("(?:[^"\\]|\\.)*"|\S*)(?: |$)')
@@ -148,7 +149,10 @@ def _formatter(who: Mapping[str, object], stream: TextIO) -> LineFormatter:
 
 @contextmanager
 def logging_failure() -> Iterator[None]:
-    """In a pod, log the code of the error that ends the process. Kubernetes passes the last lines to the operator."""
+    """In a pod, log the code of the error that ends the process. Kubernetes passes the last lines to the operator.
+
+    The operator shows the very last line in a condition. So a traceback ends with a note that has no value in it.
+    """
     try:
         yield
     except Exception as error:
@@ -162,6 +166,8 @@ def logging_failure() -> Iterator[None]:
                 (one for one in used if isinstance(one, LineFormatter)), _formatter({}, sys.stderr)
             )
             sys.stderr.write(f"{formatter.format(record)}\n")
+            if not isinstance(error, SequencerError):
+                error.add_note(f"The process has failed with {locate_exception(error)}; its log has the text.")
         raise
 
 

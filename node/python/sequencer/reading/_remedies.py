@@ -11,15 +11,13 @@
 Invariant: no advice promises that a reader recovers by itself. The host cannot tell an outage from a wrong address.
 """
 
-import traceback
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from sequencer._problems import Problem, Step, class_code, problem_of
 from sequencer._records._reader_problems import decode_problem
-from sequencer._text._quotes import quoted
+from sequencer._text._quotes import locate_exception, quoted
 from sequencer._text._units import span_text
 from sequencer.client.refusals import PartialLogError
 from sequencer.errors import NotAuthorizedError, SequencerError, UndecodableError
@@ -64,10 +62,7 @@ def describe(error: BaseException) -> str:
         return "no answer within the timeout"
     if isinstance(error, SequencerError) and type(error).__module__ == SequencerError.__module__:
         return str(error)
-    places = traceback.extract_tb(error.__traceback__)
-    own = [one for one in places if "site-packages" not in one.filename and "/lib/python" not in one.filename]
-    where = [f" in {Path(place.filename).name}, line {place.lineno}" for place in (own or places)[-1:]]
-    return type(error).__name__ + "".join(where)
+    return locate_exception(error)
 
 
 def own_problem(error: BaseException) -> Problem | None:
