@@ -316,6 +316,11 @@ def test_a_source_may_publish_what_its_method_returns(printed):
         'config.database = "${URL}"\nenv = [{name = "URL", value = "postgresql://report:MARKED@db/bank"}]',
         'config.database = "${URL}"\nenv = [{name = "PGPASSWORD", value = "MARKED"}]',
         'config = {database = "${URL}", client = {"sasl.password" = "MARKED"}}',
+        'config = {database = "${URL}", passwords.ann = "MARKED"}',
+        'config = {database = "${URL}", old_secrets = ["MARKED"]}',
+        'config = {database = "${URL}", secret_key = "MARKED"}',
+        'config = {database = "${URL}", other = "host=db password=MARKED"}',
+        'config = {database = "${URL}", hook = "https://example.com/in?token=MARKED"}',
     ],
 )
 def test_a_secret_is_refused(printed, lines):

@@ -10,10 +10,11 @@ from sequencer._text._variables import Expansion
 from sequencer.errors import ConfigError
 
 _SECRET_NAME: Final = re.compile(
-    r"(password|passphrase|secret|token|authorization|(api|access|private)[_.-]?key|jaas\.config|key\.pem)$",
+    r"(password|passphrase|secret|token|authorization|(api|access|private|secret)[_.-]?key|jaas\.config|key\.pem)$"
+    r"|(passwords|secrets)($|\.)",
     re.IGNORECASE,
 )
-_IN_URL: Final = re.compile(r"://[^/:@\s]*:([^/\s]+)@|[?&](?:ssl)?password=([^&\s]+)")
+_IN_URL: Final = re.compile(r"://[^/:@\s]*:([^/\s]+)@|(?:^|[?&;\s])(?:(?:ssl)?password|token)=([^&;\s]+)")
 _WITH_DEFAULT: Final = re.compile(r"\$\{(\w+):?-[^{}]+\}")
 
 
