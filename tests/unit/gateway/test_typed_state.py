@@ -186,7 +186,7 @@ def restart(tmp_path, old, new, **settings):
         (gateway(State[Seat], Seat(5)), gateway(State[Chair], Chair()), "Door.x.cents"),
         (gateway(State[Seat], Seat(2**70)), gateway(State[Seat], Seat()), ""),
         (gateway(State[int], 5), gateway(int, 0), "Door (its whole state)"),
-        (by_hand(Seat, Seat(5)), by_hand(Chair, Chair()), "Door.cents"),
+        (by_hand(Seat, Seat(5)), by_hand(Chair, Chair()), "Door.snapshot().cents"),
         (by_hand(Seat, Seat(5)), by_hand(WiderSeat, WiderSeat()), ""),
     ],
 )

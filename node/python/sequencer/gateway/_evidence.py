@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from sequencer._native import msgpack_end
+from sequencer._text._quotes import quoted
 from sequencer.client.messages import DECODING_ERRORS
 from sequencer.gateway._versions import CodeFinding
 
@@ -140,11 +141,11 @@ def route_difference(own: list[Route], other: list[Route]) -> str:
 
 
 def state_difference(own: Mapping[str, int], other: Mapping[str, int], position: int) -> str:
-    """Name the parts in which two results of `state_digests` differ; empty for none."""
+    """Name the parts in which two results of `state_digests` differ; empty for none. A name may be a key of a dict."""
     names = [name for name in {**other, **own} if own.get(name) != other.get(name)]
     more = " and more" if len(names) > 3 else ""
     return (
-        f"it computes another state from the log up to {position}, in {', '.join(names[:3])}{more}"
+        f"it computes another state from the log up to {position}, in {quoted(', '.join(names[:3]))}{more}"
         if names
         else ""
     )

@@ -32,7 +32,9 @@ def find_loss(
     """
     if (change := _first_loss(gateway, state, is_other_code=code != saved_by)) is None:
         return None
-    path = type(gateway).__qualname__ + change.path
+    # The first level of its own encoding need not consist of attributes.
+    own = ".snapshot()" if type(gateway).restore is not Gateway.restore else ""
+    path = type(gateway).__qualname__ + own + change.path
     text = f"it {change.kind.value}. The snapshot of position {position} is not used, and stays as it is."
     steps = (
         Step("Start the previous code again."),

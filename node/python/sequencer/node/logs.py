@@ -167,7 +167,9 @@ def logging_failure() -> Iterator[None]:
             )
             sys.stderr.write(f"{formatter.format(record)}\n")
             if not isinstance(error, SequencerError):
-                error.add_note(f"The process has failed with {locate_exception(error)}; its log has the text.")
+                error.add_note(
+                    f"The process has failed with {locate_exception(error)}; its log has the text."
+                )
         raise
 
 

@@ -20,7 +20,7 @@ from sequencer._records._reader_problems import decode_problem
 from sequencer._text._quotes import locate_exception, quoted
 from sequencer._text._units import span_text
 from sequencer.client.refusals import PartialLogError
-from sequencer.errors import NotAuthorizedError, SequencerError, UndecodableError
+from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, UndecodableError
 from sequencer.reader import CheckpointMoved, EffectRefused, Reader, Retry, StopReading
 
 WAIT_S_MAX: Final = 86_400.0
@@ -61,7 +61,8 @@ def describe(error: BaseException) -> str:
     if isinstance(error, TimeoutError):
         return "no answer within the timeout"
     if isinstance(error, SequencerError) and type(error).__module__ == SequencerError.__module__:
-        return str(error)
+        # A call from a handler may fail with a key, a caller, or the exception of a query.
+        return str(error) if isinstance(error, ConfigError) else quoted(str(error)[:690].rstrip(". "))
     return locate_exception(error)
 
 

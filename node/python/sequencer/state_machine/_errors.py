@@ -1,16 +1,12 @@
 """Errors of state machines: wrong use of the API, inputs that stop a service, and damaged snapshots."""
 
+import re
 from typing import Self
 
 from sequencer._problems import Problem
 from sequencer._text._quotes import quoted
 from sequencer.errors import ConfigError, CorruptionError, SequencerError
 from sequencer.types import Position
-
-
-def _shown(path: str) -> str:
-    name, bracket, keys = path.partition("[")
-    return name + quoted(bracket + keys)
 
 
 class MisuseError(ConfigError):
@@ -20,13 +16,20 @@ class MisuseError(ConfigError):
     a handler runs.
     """
 
+    _names = re.compile(r"[^\[]*")
+    """The start of a path that has no value of a message."""
+
     def __init__(self, message: str, *, path: str) -> None:
-        super().__init__(f"{_shown(path)}: {message}", path=path)
+        super().__init__(f"{self._shown(path)}: {message}", path=path)
+
+    def _shown(self, path: str) -> str:
+        keys = self._names.sub("", path, count=1)
+        return path.removesuffix(keys) + quoted(keys)
 
     @property
     def _why(self) -> str:
         """The message without the path."""
-        return str(self).removeprefix(f"{_shown(self.path)}: ")
+        return str(self).removeprefix(f"{self._shown(self.path)}: ")
 
 
 class UnkeptStateError(MisuseError):
@@ -38,6 +41,9 @@ class UnkeptStateError(MisuseError):
 
 class UnfitSnapshotError(MisuseError):
     """This code would get another state from a snapshot than the one that was saved, so it loads none of it."""
+
+    # Within a saved attribute, the key of a dict looks like a field.
+    _names = re.compile(r"[^.\[]*(\.[^.\[]*)?")
 
     def __init__(self, problem: Problem, *, path: str) -> None:
         super().__init__(problem.render(), path=path)

@@ -35,6 +35,7 @@ from sequencer._records._switch_records import (
     SwitchMethod,
     SwitchRecord,
 )
+from sequencer._text._quotes import quoted
 from sequencer.environment import Environment
 from sequencer.hosting.exports import ExportStores, LoggedExport
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
@@ -486,7 +487,9 @@ class Exporter:
             # A copy has a low priority, so its CPU time says more about a switch than the time that has passed.
             exported = msgspec.structs.replace(exported, seconds_ns=round(outcome.cpu_s * 1e9))
         else:
-            exported = failed(place, outcome.error.strip().rpartition("\n")[2] or "the export has failed")
+            exported = failed(
+                place, quoted(outcome.error.strip().rpartition("\n")[2]) or "the export has failed"
+            )
         self._deliver(exported, path, is_lasting=is_base, is_chained=is_chained)
 
     def _deliver(

@@ -17,6 +17,7 @@ import msgspec
 from sequencer._problems import Step
 from sequencer._records._bodies import SchemaOwner
 from sequencer._system import _paths
+from sequencer._text._quotes import quoted
 from sequencer.canary import WayBack
 from sequencer.canary.report_file import WAY_BACK_REQUEST
 from sequencer.canary.way_back import Findings, try_messages, try_state
@@ -151,7 +152,7 @@ class WayBackChecks:
         else:
             why = (outcome.error or outcome.refused).strip()
             _LOG.error("the trial of a rollback has failed", extra={"facts": {"why": why}})
-            state = Findings(["the trial of the rollback has failed: " + why.rpartition("\n")[2]], [])
+            state = Findings(["the trial of the rollback has failed: " + quoted(why.rpartition("\n")[2])], [])
             messages = Findings([], [])
         seconds = self._environment.clock.time() - begun.copied_at
         self._running = None
