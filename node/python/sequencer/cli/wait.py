@@ -41,9 +41,6 @@ def cluster(
     Example: sequencer wait cluster
     """
     _wait("The cluster", _cluster_lacks, options, output, timeout)
-    # Scripts start the archiver only after this command, so it must not wait for the end of a fence.
-    if (retention := options.admin().leader().retention).fence is not None:
-        print_note(retention.fenced().text)
 
 
 @app.command(epilog=EPILOG)
@@ -183,4 +180,7 @@ def _cluster_lacks(admin: Admin) -> Problem | None:
     # A service that starts earlier would miss the guarantees of the newest cluster version.
     if admin.connection.directory is not None and leader.cluster_version < CLUSTER_VERSION:
         return not_ready(f"`sequencer dev` has not finalized cluster version {CLUSTER_VERSION}.")
+    # Scripts start the archiver only after this command, so it must not wait for the end of a fence.
+    if leader.retention.fence is not None:
+        print_note(leader.retention.fenced().text)
     return None
