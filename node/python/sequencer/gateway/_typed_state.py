@@ -16,6 +16,7 @@ from sequencer.state_machine import MisuseError, StateMachine
 from sequencer.state_machine._codec._kept import Kept, join_attributes
 from sequencer.state_machine._codec._outline import compare_versions, message_versions
 from sequencer.state_machine._codec._state import StateCodec
+from sequencer.state_machine._errors import unresolved_error
 
 T = TypeVar("T")
 _MARK: Final = "state of a gateway"
@@ -44,8 +45,7 @@ def state_types(cls: type) -> dict[str, Any]:
                 )
             except (NameError, AttributeError, TypeError, SyntaxError) as error:
                 if _MARK in getattr(written, "__metadata__", ()) or _is_text_of_state(written):
-                    text = f"{error}; define or import the name at run time too"
-                    raise MisuseError(text, path=f"{cls.__qualname__}.{name}") from error
+                    raise unresolved_error(error, path=f"{cls.__qualname__}.{name}") from error
                 continue
             if _MARK in getattr(hint, "__metadata__", ()):
                 found |= without_extras({name: hint}, variables_of(cls, name))

@@ -9,6 +9,7 @@ from sequencer._annotations import method_hints
 from sequencer.reader._reader import DEADLINES, Reader, Sink
 from sequencer.reader.dispatch import handlers_of
 from sequencer.state_machine import MisuseError, schema_of
+from sequencer.state_machine._errors import unresolved_error
 from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import classes_in, is_message
@@ -89,7 +90,7 @@ def _call(cls: type[Reader], request: type[msgspec.Struct], name: str, mark: Any
     try:
         results = classes_in(method_hints(method).get("return", object))
     except NameError as error:
-        raise MisuseError(f"{error}; define or import the name at run time too", path=path) from error
+        raise unresolved_error(error, path=path) from error
     if not all(map(is_message, results)):
         raise MisuseError("annotate the messages that it returns, as in `-> Charged | Declined`", path=path)
     deadline, unknown, untried = mark

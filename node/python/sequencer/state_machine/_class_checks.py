@@ -9,7 +9,7 @@ import msgspec
 
 from sequencer._annotations import method_hints, signature_of, variables_of
 from sequencer.state_machine._context import Context, Moment
-from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine._errors import MisuseError, unresolved_error
 
 _MUTABLE = (list, dict, set, bytearray, deque)
 _SIGNATURES = {
@@ -144,8 +144,4 @@ def hints_of(cls: type, attribute: str) -> dict[str, Any]:
     try:
         return method_hints(getattr(cls, attribute), variables_of(cls, attribute))
     except NameError as error:
-        raise MisuseError(
-            f"{error}; annotations are resolved when the state machine starts, so define or import the name at run "
-            "time too",
-            path=f"{cls.__qualname__}.{attribute}",
-        ) from error
+        raise unresolved_error(error, path=f"{cls.__qualname__}.{attribute}") from error

@@ -32,6 +32,11 @@ class MisuseError(ConfigError):
         return str(self).removeprefix(f"{self._shown(self.path)}: ")
 
 
+def unresolved_error(error: Exception, *, path: str) -> MisuseError:
+    """Return the error for an annotation with a name that may exist only for type checkers."""
+    return MisuseError(f"{error}; define or import the name at run time too", path=path)
+
+
 class UnkeptStateError(MisuseError):
     """A snapshot would not restore this state unchanged, so none is taken; the message names the attribute.
 

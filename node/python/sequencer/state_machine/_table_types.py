@@ -29,7 +29,7 @@ from sequencer.state_machine._codec._round_trip import (
     shape_of,
     shapes_in,
 )
-from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine._errors import MisuseError, unresolved_error
 from sequencer.state_machine._flat import flat_codec
 from sequencer.state_machine._post_init import has_post_init
 from sequencer.state_machine._row_codec import RowCodec, mutable_part
@@ -135,7 +135,7 @@ class TableType:
         try:
             list(shapes_in(shape := shape_of(annotation)))
         except NameError as error:
-            raise MisuseError(f"{error}; define or import the name at run time too", path=path) from error
+            raise unresolved_error(error, path=path) from error
         if not isinstance(shape, Stored):
             text = f"declare the types of its keys and values, as in `{self.cls.__name__}[str, int]`"
             if self.cls is Requests:

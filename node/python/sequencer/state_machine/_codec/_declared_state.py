@@ -15,7 +15,7 @@ from sequencer.state_machine._codec._round_trip import (
     shapes_in,
 )
 from sequencer.state_machine._codec._unions import find_around_unions, union_members
-from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine._errors import MisuseError, unresolved_error
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._table_types import TableType, is_table, tables_of
 
@@ -32,11 +32,7 @@ def declared_types(cls: type) -> dict[str, Any]:
     try:
         hints = class_hints(cls)
     except NameError as error:
-        raise MisuseError(
-            f"{error}; annotations are resolved when the state machine starts, so define or import the name at run "
-            "time too",
-            path=cls.__qualname__,
-        ) from error
+        raise unresolved_error(error, path=cls.__qualname__) from error
     return {
         name: hint
         for name, hint in hints.items()
