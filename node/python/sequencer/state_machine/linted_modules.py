@@ -11,11 +11,10 @@ from importlib.abc import InspectLoader
 from pathlib import Path
 from types import ModuleType
 
+from sequencer._own_files import is_own
 from sequencer.errors import ConfigError
 from sequencer.state_machine import StateMachine
 from sequencer.state_machine._lazy_imports import load_lazy_imports
-
-_LIBRARIES = frozenset(("site-packages", "dist-packages"))
 
 
 def modules_of(classes: Sequence[type[StateMachine]]) -> dict[ModuleType, str]:
@@ -55,7 +54,7 @@ def _is_beside(module: ModuleType, others: Sequence[ModuleType]) -> bool:
     if top == "sequencer":
         return False
     home = _home(module)
-    is_library = home is None or bool(_LIBRARIES.intersection(home.parts))
+    is_library = home is None or not is_own(home)
     return any(
         top == other.__name__.partition(".")[0] or (not is_library and home == _home(other))
         for other in others
