@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from datetime import date, datetime, time
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -23,7 +23,6 @@ from sequencer.errors import ConfigError
 from sequencer.state_machine.message_check import check_nothing_ignored
 
 _LOG = logging.getLogger(__name__)
-_T = TypeVar("_T")
 _TOO_DEEP = f"it is nested more than {TOML_LEVELS_MAX} levels deep"
 
 type Source = Path | str | Mapping[str, Any]
@@ -65,7 +64,7 @@ class Configuration:
         """Names of the variables that lack a value."""
         return {gap.name for _, gap in self._gaps if gap.name}
 
-    def load(self, config_type: type[msgspec.Struct], make: Callable[[msgspec.Struct], _T]) -> _T:
+    def load[T](self, config_type: type[msgspec.Struct], make: Callable[[msgspec.Struct], T]) -> T:
         """Return what `make` creates from the struct.
 
         Raises:

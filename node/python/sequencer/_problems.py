@@ -7,7 +7,7 @@ so the shell adds the options of the connection, and the plugin for kubectl spel
 import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -41,9 +41,6 @@ LOCAL: Final = frozenset(
 _PLACE: Final = "{command}"
 _CARRIED: Final = "_problem"
 """Attribute of an exception that has its problem, and the part of its message that renders it."""
-
-P = ParamSpec("P")
-E = TypeVar("E", bound=BaseException)
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -182,11 +179,13 @@ class Problem(msgspec.Struct, frozen=True):
             self, text=before + self.text, steps=(*self.steps, Step(behind)) if behind else self.steps
         )
 
-    def error(self, make: Callable[Concatenate[str, P], E], /, *arguments: P.args, **named: P.kwargs) -> E:
+    def error[**P, E: BaseException](
+        self, make: Callable[Concatenate[str, P], E], /, *arguments: P.args, **named: P.kwargs
+    ) -> E:
         """Return an exception of any class that carries this problem, and has it as its message."""
         return self.attach(make(self.render(), *arguments, **named))
 
-    def attach(self, error: E, spell: Spelling | None = None) -> E:
+    def attach[E: BaseException](self, error: E, spell: Spelling | None = None) -> E:
         """Let an exception carry this problem, which its message renders with `spell`. Return the exception."""
         setattr(error, _CARRIED, (self, self.render(spell)))
         return error

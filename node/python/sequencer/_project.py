@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
@@ -21,7 +21,6 @@ from sequencer._system import _paths
 from sequencer._text._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 
-_T = TypeVar("_T")
 PROJECT_FILE: Final = Path("pyproject.toml")
 _SPEC_FIELDS: Final = frozenset(schemas()["StateMachineService"]["properties"]["spec"]["properties"])
 _OF_MACHINES: Final = {"agree", "badInput", "clientSchemas", "entrypoints", "start"}
@@ -60,7 +59,7 @@ class Entry:
         """Return an error about this table."""
         return ConfigError(f"[{self.path}] in {PROJECT_FILE}: {text}", path=self.path)
 
-    def read(self, key: str, kind: Any, default: _T = _REQUIRED) -> _T:  # noqa: ANN401  # any annotation
+    def read[T](self, key: str, kind: Any, default: T = _REQUIRED) -> T:  # noqa: ANN401  # any annotation
         """Return a field of the table.
 
         Raises:
@@ -71,7 +70,7 @@ class Entry:
                 raise self.error(f"the field {key} is missing.")
             return default
         try:
-            value: _T = msgspec.convert(self.table[key], kind)
+            value: T = msgspec.convert(self.table[key], kind)
         except msgspec.ValidationError as error:
             choices = getattr(kind, "__args__", ()) if getattr(kind, "__origin__", None) is Literal else ()
             advice = f" Write {' or '.join(map(repr, choices))}." if choices else ""

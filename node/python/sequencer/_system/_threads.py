@@ -9,12 +9,9 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from sequencer._system._stop_requests import EXECUTOR_THREAD
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class DaemonThreads(Executor):
@@ -33,7 +30,7 @@ class DaemonThreads(Executor):
         self._threads = 0
         self._is_shut_down = False
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Queue a task.
 
         Raises:

@@ -9,7 +9,7 @@ says nothing: it may have been lost, or cut by a recovery window. A store that d
 
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from sequencer._problems import Problem, Step
 from sequencer._records._switch_records import (
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
     from sequencer.object_store import ObjectStore
 
-T = TypeVar("T")
 _STORES_S: Final = 30.0
 """Longest wait for stores, unless one of them has what is needed."""
 _OTHER_STORE: Final = Step(
@@ -139,7 +138,7 @@ class OwnState:
                 yield piece.at, piece.frames
         yield from self._admin.log.read_to_end(position)
 
-    def _ask(self, question: Callable[[ObjectStore], T | None]) -> T | None:
+    def _ask[T](self, question: Callable[[ObjectStore], T | None]) -> T | None:
         from sequencer.backup._store_race import first_answer
 
         return first_answer(self._stores, question, self._admin.environment, timeout_s=_STORES_S)

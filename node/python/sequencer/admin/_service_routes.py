@@ -1,6 +1,6 @@
 """Asks the leader's admin endpoint for the view of a service and for verdicts, and sends it changes of versions."""
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlencode
 
 import msgspec
@@ -17,7 +17,6 @@ from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.service_view import ServiceView
 from sequencer.verdict import Terms, Verdict
 
-_T = TypeVar("_T", bound=ServiceView | Verdict)
 _STALE_S: Final = 5.0
 """Longest wait for replicas that have yet to check the newest catalogue."""
 
@@ -102,11 +101,11 @@ class ServiceRoutes:
             raise
         return msgspec.convert(done.facts | {"outcome": done.outcome}, Appended), done.facts
 
-    def _get(self, path: str, type_: type[_T]) -> _T:
+    def _get[T: ServiceView | Verdict](self, path: str, type_: type[T]) -> T:
         """Ask the leader, and find it again if another node has taken its place."""
         failure: Exception | None = None
 
-        def ask() -> _T | None:
+        def ask() -> T | None:
             nonlocal failure
             leader, self._leader = self._leader or self._admin.leader_endpoint(), None
             try:

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -35,8 +35,6 @@ MESSAGES_MAX: Final = 10_000
 _LOGOUT_S: Final = 15.0
 """The gateway closes the connection earlier if its Logout gets no reply."""
 _LOOK_S: Final = 0.2
-
-T = TypeVar("T")
 
 
 class SessionChange(msgspec.Struct, frozen=True):
@@ -175,7 +173,7 @@ class FixAdmin:
                 raise refusal("undelivered", Problem("session_undelivered", text, facts, steps))
         return bool(self._run(lambda asker: _ask(asker, RemoveSession(name), Changed))[0].names)
 
-    def _run(self, work: Callable[[Asker], Awaitable[T]]) -> T:
+    def _run[T](self, work: Callable[[Asker], Awaitable[T]]) -> T:
         connection = Admin(self._connection).resolved()
 
         async def run() -> T:

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -52,8 +52,6 @@ _LAST_DIGEST_BYTES_MAX: Final = 4 << 20
 """A larger state gets no digest in the last snapshot, because the process must end in time."""
 FINISH_S = 10.0
 """Longest wait for the stores at the end. Kubernetes kills a process 30 s after its stop request by default."""
-
-T = TypeVar("T")
 
 
 class _Content(msgspec.Struct, frozen=True, array_like=True):
@@ -448,7 +446,7 @@ class GatewaySnapshots:
             uploads.add(path, position, version=self._version, is_required=is_required)
             uploads.turn()
 
-    async def _unguarded(self, work: Callable[[], T]) -> T:
+    async def _unguarded[T](self, work: Callable[[], T]) -> T:
         """Run work that waits for a store. If the caller is cancelled, the work is left to itself."""
         return await asyncio.wrap_future(self._executor.submit(work))
 

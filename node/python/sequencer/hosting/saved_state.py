@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Collection, Iterator
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from sequencer._records._anchors import Anchor
 from sequencer.backup import SnapshotStore, StoredSnapshot
@@ -16,7 +16,6 @@ from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
-T = TypeVar("T")
 
 
 class StateSettings(Protocol):
@@ -150,7 +149,7 @@ class SavedState:
             if position_of(path) == anchor.end:
                 self.directory.set_aside(path)
 
-    def restore(
+    def restore[T](
         self,
         load: Callable[[Snapshot], T | None],
         *,
@@ -177,6 +176,6 @@ class SavedState:
                 break
         return found
 
-    def restore_local(self, load: Callable[[Snapshot], T | None]) -> T | None:
+    def restore_local[T](self, load: Callable[[Snapshot], T | None]) -> T | None:
         """As `restore`, without the object stores."""
         return next((found for found in map(load, self.snapshots()) if found is not None), None)

@@ -7,7 +7,6 @@ import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -49,8 +48,6 @@ _KINDS = {
     "sequencerclusters.sequencer.dev": ("SequencerCluster", "seq"),
     "statemachineservices.sequencer.dev": ("StateMachineService", "sms"),
 }
-
-T = TypeVar("T")
 
 
 class NotFoundError(FailedError):
@@ -123,7 +120,7 @@ class Kubectl:
             raise self.explain(done.stderr)
         return done.stdout
 
-    def read(self, kind: type[T], *words: str) -> T:
+    def read[T](self, kind: type[T], *words: str) -> T:
         """Run `kubectl get`, and decode its output.
 
         Raises:

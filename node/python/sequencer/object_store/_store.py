@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor, Future
 from functools import cache, cached_property, partial
 from pathlib import Path
-from typing import IO, Final, Self, TypeVar
+from typing import IO, Final, Self
 
 from sequencer._system import _paths
 from sequencer._system._store_provider import (
@@ -41,8 +41,6 @@ from sequencer.object_store._sealing import (
     sealed_bytes,
 )
 
-T = TypeVar("T")
-R = TypeVar("R")
 _AHEAD_BYTES: Final = READS_AT_ONCE * PART_BYTES
 _AHEAD_MAX: Final = 4 * READS_AT_ONCE
 """Results that may wait behind a slow request."""
@@ -278,7 +276,7 @@ class ObjectStore:
             ahead_bytes=PARTS_AT_ONCE * PART_BYTES,
         )
 
-    def read_ahead(
+    def read_ahead[T, R](
         self,
         items: Iterable[T],
         read: Callable[[T], R],
@@ -317,7 +315,7 @@ class ObjectStore:
         if failure is not None:
             raise failure
 
-    def read_aside(self, read: Callable[[], R]) -> Future[R]:
+    def read_aside[R](self, read: Callable[[], R]) -> Future[R]:
         """Begin one call beside the caller's own requests. Like those of `read_ahead`, it must not read ahead."""
         return self._readers.submit(read)
 

@@ -5,7 +5,7 @@ whole frames and returns encoded outputs, so that no message becomes a Python ob
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Any, Final, NamedTuple, Protocol, TypeGuard, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeGuard
 
 from sequencer._text._quotes import quoted
 from sequencer._wordings import Wording
@@ -25,7 +25,6 @@ from sequencer.state_machine.exports import (
 )
 from sequencer.types import Position
 
-_T = TypeVar("_T")
 ABI: Final = 2
 """Version of the interface between this module and classes created by `sequencer_service::host!`."""
 
@@ -170,7 +169,7 @@ class NativeKernel(EngineView):
             raise self.stopped
         return self.finish_frames(frames, at, self._native.apply(frames, at))
 
-    def with_engine(self, work: Callable[[Any], _T]) -> _T:
+    def with_engine[T](self, work: Callable[[Any], T]) -> T:
         """Call a function with the native engine; see `Kernel.with_engine`."""
         return work(self._native)
 

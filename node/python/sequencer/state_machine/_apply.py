@@ -12,7 +12,7 @@ import traceback
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import msgspec
 
@@ -46,7 +46,6 @@ from sequencer.state_machine.versions import LogVersion, Versions
 from sequencer.types import Position
 
 _OUR_MODULES = __name__.rpartition(".")[0]
-_T = TypeVar("_T")
 
 
 class BadInputStop(Exception):  # the cause of a `PoisonError`
@@ -165,7 +164,7 @@ class Applying(EngineView):
             raise ValueError(f"the log has been applied up to {self.position}, but this part begins at {at}")
         return self.finish_frames(frames, at, self.with_engine(lambda engine: engine.apply(frames, at)))
 
-    def with_engine(self, work: Callable[[Any], _T]) -> _T:
+    def with_engine[T](self, work: Callable[[Any], T]) -> T:
         """Call a function with the native engine, under the guard. `finish_frames` must follow any frames."""
         self._runner.watch()
         try:

@@ -1,7 +1,7 @@
 """Context of a handler: position and time of the input, random numbers, ids, timers and outputs, all from the log."""
 
 from datetime import datetime
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, runtime_checkable
+from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
 
 import msgspec
 
@@ -10,8 +10,6 @@ from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
     from sequencer.state_machine._machine import StateMachine
-
-M = TypeVar("M", bound="StateMachine")
 
 
 class Source(NamedTuple):
@@ -52,7 +50,7 @@ class Moment(Protocol):
     def source(self) -> Source:
         """Sender of the input."""
 
-    def view(self, machine: type[M]) -> M:
+    def view[M: StateMachine](self, machine: type[M]) -> M:
         """Return another state machine of this service, for reading only.
 
         While handlers run, the state machines declared before this one have already handled the input; those declared

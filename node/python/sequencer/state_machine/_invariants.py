@@ -6,7 +6,7 @@ unless the host lacks memory.
 
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from sequencer._annotations import annotations_of, resolved, signature_of
 from sequencer._native import forbid_writes
@@ -20,8 +20,6 @@ from sequencer.state_machine._queries import Look
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.types import Position
 
-M = TypeVar("M", bound=StateMachine)
-
 
 class _Copies:
     """Copies of the state machines, each made on first use. `stack` ends the watch over them."""
@@ -31,7 +29,7 @@ class _Copies:
         self._stack = stack
         self.drafts: dict[type, Draft] = {}
 
-    def view(self, machine: type[M]) -> M:
+    def view[M: StateMachine](self, machine: type[M]) -> M:
         if machine not in self._running.classes:
             raise MisuseError("this service does not run it", path=machine.__qualname__)
         if machine not in self.drafts:

@@ -6,7 +6,7 @@ outputs; `sequencer.testing` does the same in a test. `_apply` describes how the
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -32,8 +32,6 @@ from sequencer.state_machine.inputs import (
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
-
-M = TypeVar("M", bound=StateMachine)
 
 
 class Kernel(Switching):
@@ -97,7 +95,7 @@ class Kernel(Switching):
         """Running state machines, for reading only."""
         return self._machines.machines
 
-    def machine(self, machine: type[M]) -> M:
+    def machine[M: StateMachine](self, machine: type[M]) -> M:
         """Return the running state machine of a class, for reading only; KeyError if there is none."""
         return self._machines.machine(machine)
 

@@ -9,7 +9,7 @@
 """
 
 from datetime import datetime
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -30,8 +30,6 @@ from sequencer.state_machine.log_time import to_datetime
 from sequencer.state_machine.messages import schema_of
 from sequencer.types import FrameKind, Position
 
-M = TypeVar("M", bound=StateMachine)
-
 NOBODY = Source(FrameKind.SEQUENCED_QUERY, 0, 0, 0, Position(0))
 """Sender of an unsequenced query."""
 
@@ -39,7 +37,7 @@ NOBODY = Source(FrameKind.SEQUENCED_QUERY, 0, 0, 0, Position(0))
 class Viewer(Protocol):
     """Gives access to the state machines of a service."""
 
-    def view(self, machine: type[M]) -> M:
+    def view[M: StateMachine](self, machine: type[M]) -> M:
         """See `Moment.view`."""
 
 
@@ -61,7 +59,7 @@ class Look:
     def source(self) -> Source:
         return NOBODY
 
-    def view(self, machine: type[M]) -> M:
+    def view[M: StateMachine](self, machine: type[M]) -> M:
         return self._context.view(machine)
 
 

@@ -11,9 +11,6 @@ tests/unit/state_machine/test_random.py checks both.
 
 import hashlib
 from collections.abc import MutableSequence, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _MASK = 2**64 - 1
 _GAMMA = 0x9E37_79B9_7F4A_7C15
@@ -68,11 +65,11 @@ class Random:
         """Return a random integer from first to last, both included."""
         return first + self.below(last - first + 1)
 
-    def choice(self, items: Sequence[T]) -> T:
+    def choice[T](self, items: Sequence[T]) -> T:
         """Return one of the items at random; ValueError if there are none."""
         return items[self.below(len(items))]
 
-    def shuffle(self, items: MutableSequence[T]) -> None:
+    def shuffle[T](self, items: MutableSequence[T]) -> None:
         """Shuffle the items in place."""
         for last in range(len(items) - 1, 0, -1):
             other = self.below(last + 1)

@@ -5,7 +5,7 @@ Its native base class has the parts that handlers use for every message: positio
 
 from collections.abc import Callable, Mapping
 from datetime import datetime
-from typing import Any, NoReturn, Self, TypeVar
+from typing import Any, NoReturn, Self
 
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
@@ -24,8 +24,6 @@ from sequencer.state_machine.log_time import to_datetime, to_ns
 from sequencer.state_machine.messages import check_fields, schema_of
 from sequencer.state_machine.notices import Content, Reply, ReplyState
 from sequencer.types import FrameKind, Position
-
-M = TypeVar("M", bound=StateMachine)
 
 _IDS_PER_INPUT = 1024
 _NEVER_NS = 2**63 - 1
@@ -109,7 +107,7 @@ class RunningContext(MachineContext):
         kind, source_id, epoch, sequence, cause = self._source()
         return Source(FrameKind(kind), source_id, epoch, sequence, Position(cause))
 
-    def view(self, machine: type[M]) -> M:
+    def view[M: StateMachine](self, machine: type[M]) -> M:
         found = self._shared.machines.get(machine)
         if not isinstance(found, machine):
             raise MisuseError(

@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from types import ModuleType
-from typing import TypeVar
 
 import msgspec
 
@@ -30,7 +29,6 @@ from sequencer.state_machine._table_types import KeptTable
 from sequencer.state_machine._timers import PendingTimers, SavedTimers, timer_kind, timers_name
 from sequencer.state_machine.instances import is_smaller
 
-M = TypeVar("M", bound=StateMachine)
 _SMALL = 2000
 """Number of values that are encoded within a few milliseconds."""
 
@@ -114,7 +112,7 @@ class RunningMachines:
             if name in sys.modules and name.partition(".")[0] not in ("sequencer", "builtins")
         ]
 
-    def machine(self, cls: type[M]) -> M:
+    def machine[M: StateMachine](self, cls: type[M]) -> M:
         """Return the running state machine of a class; KeyError if there is none."""
         found = self.shared.machines[cls]
         assert isinstance(found, cls)  # noqa: S101  # the table is made so

@@ -8,7 +8,7 @@ A `Reply` has no schema either. Like a notice, it is for the caller alone, and a
 Nor does it compare an `Origin`, which is for readers.
 """
 
-from typing import TYPE_CHECKING, Final, Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Final, Literal, cast
 
 import msgspec
 
@@ -21,7 +21,6 @@ from sequencer.types import Position
 if TYPE_CHECKING:
     from typing import TypeForm
 
-A = TypeVar("A", bound=msgspec.Struct)
 
 FAILED: Final = "failed"
 """Reason of a notice for a message that an atomic service has undone."""
@@ -98,7 +97,7 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
     is_late: bool = False
     wait_s: int = 0
 
-    def decode(self, answers: TypeForm[A]) -> A | None:
+    def decode[A: msgspec.Struct](self, answers: TypeForm[A]) -> A | None:
         """Return the answer if it has one of these classes, such as `Booked | Refused`; otherwise None."""
         schema_id, version, payload = self.answer or (0, 0, b"")
         if (struct := message_classes(answers).get(schema_id)) is None:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Literal, Self
 
 import msgspec
 
@@ -48,8 +48,6 @@ START_NS = 1_750_000_000_000_000_000
 """Default start time of a log, in ns since the Unix epoch: in June 2025."""
 
 NS_PER_S = 1_000_000_000
-
-R = TypeVar("R", bound=msgspec.Struct)
 
 
 class MemoryLog(MemoryLeader):
@@ -257,7 +255,7 @@ class MemoryLog(MemoryLeader):
             encode_checked(message), schema=(schema.schema_id, schema.version), session=session, cause=cause
         )
 
-    def call(
+    def call[R: msgspec.Struct](
         self,
         service: TestedService,
         message: msgspec.Struct,
@@ -318,7 +316,7 @@ class MemoryLog(MemoryLeader):
         self._settle()
         return at
 
-    def ask(self, service: TestedService, query: msgspec.Struct, reply: TypeForm[R]) -> R:
+    def ask[R: msgspec.Struct](self, service: TestedService, query: msgspec.Struct, reply: TypeForm[R]) -> R:
         """Append a sequenced query to the log, and return its answer.
 
         Args:
@@ -355,7 +353,9 @@ class MemoryLog(MemoryLeader):
             raise RejectedError(text, kind="query_failed")
         return read_answer(service, what, reply, (schema_id, version, content))
 
-    def query(self, service: TestedService, query: msgspec.Struct, reply: TypeForm[R]) -> QueryAnswer[R]:
+    def query[R: msgspec.Struct](
+        self, service: TestedService, query: msgspec.Struct, reply: TypeForm[R]
+    ) -> QueryAnswer[R]:
         """Query a service without a trace in the log, like `Client.query`. All replicas must give the same answer.
 
         Args:

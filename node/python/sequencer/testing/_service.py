@@ -1,6 +1,6 @@
 """Handle of a service that follows an in-memory log."""
 
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 import msgspec
 
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from typing import TypeForm
 
     from sequencer.testing._log import MemoryLog
-
-M = TypeVar("M", bound=StateMachine)
 
 
 class TestedService:
@@ -53,7 +51,7 @@ class TestedService:
         """Version of the service; a return does not change it."""
         return self._own.version
 
-    def machine(self, machine: type[M]) -> M:
+    def machine[M: StateMachine](self, machine: type[M]) -> M:
         """Return a state machine of the first replica, for assertions on its state."""
         return self._replicas.kernels[0].machine(machine)
 

@@ -8,7 +8,7 @@ import time
 import traceback
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient
@@ -20,7 +20,6 @@ from sequencer.reader.calling import current_caller, run_into
 from sequencer.reading._remedies import describe
 
 _LOG = logging.getLogger(__name__)
-T = TypeVar("T")
 
 SLICE_S: Final = 0.25
 """Longest time of one blocking call. The thread notices between two calls that the connection is closed."""
@@ -110,7 +109,7 @@ class Connection:
         self._admin_client: AdminClient | None = None
         self._consumer: Consumer | None = None
 
-    def call(self, function: Callable[..., T], *arguments: object) -> asyncio.Future[T]:
+    def call[T](self, function: Callable[..., T], *arguments: object) -> asyncio.Future[T]:
         """Start a method in the thread, behind earlier calls.
 
         The future fails with `Retry` for an outage, and with `StopReading` for wrong settings or permissions.
@@ -143,7 +142,7 @@ class Connection:
         if consumer is not None:
             consumer.close()
 
-    def _ask(self, method: Callable[..., T], *arguments: object) -> T:
+    def _ask[T](self, method: Callable[..., T], *arguments: object) -> T:
         """Call the user's code through the host's caller, where a hang is noticed and does not block `close`."""
         future: concurrent.futures.Future[T] = asyncio.run_coroutine_threadsafe(
             self._caller(method, *arguments), self._loop
@@ -155,7 +154,7 @@ class Connection:
         future.cancel()
         raise Retry("The connection is closed.")
 
-    def _guard(self, function: Callable[..., T], *arguments: object) -> T:
+    def _guard[T](self, function: Callable[..., T], *arguments: object) -> T:
         self._extend()
         try:
             return function(*arguments)
@@ -243,7 +242,7 @@ class Connection:
             self._extend()
         return self._admin_client
 
-    def _result(self, future: concurrent.futures.Future[T], what: str) -> T:
+    def _result[T](self, future: concurrent.futures.Future[T], what: str) -> T:
         """Wait for a request of the admin client."""
         while True:
             try:

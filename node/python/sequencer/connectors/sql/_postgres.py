@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from datetime import date, datetime
 from decimal import Decimal
 from operator import itemgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import unquote_plus
 
 import asyncpg
@@ -31,8 +31,6 @@ from sequencer.connectors.sql._statements import Run, regroup
 from sequencer.connectors.sql._translation import TYPE_NAMES, Plan, Rules
 from sequencer.connectors.sql._values import convert
 from sequencer.reader import EffectRefused, Retry, StopReading
-
-T = TypeVar("T")
 
 _BAD_DATA: Final = ("21", "22", "23", "27", "44", "54", "P0")
 """Classes of SQLSTATE: bad values, violated constraints, values that are too large, and errors from triggers."""
@@ -225,7 +223,7 @@ class Postgres:
         status: str = await self._answer(self._connection.execute(sql))
         return status
 
-    async def _answer(self, request: Awaitable[T], sql: str = "") -> T:
+    async def _answer[T](self, request: Awaitable[T], sql: str = "") -> T:
         """Wait for an answer, and classify errors. The host limits the wait, and then closes the connection."""
         try:
             return await request

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 from sequencer._system import _paths
@@ -22,8 +22,6 @@ from sequencer.connectors.sql._statements import Arguments, Effect, Run, to_runs
 from sequencer.connectors.sql._tables import Column, Table, quoted
 from sequencer.connectors.sql._translation import Plan, Rules, with_question_marks
 from sequencer.reader import EffectRefused, Retry, StopReading
-
-T = TypeVar("T")
 
 _BAD_DATA: Final = (sqlite3.IntegrityError, sqlite3.DataError, OverflowError, UnicodeError, ArithmeticError)
 _NEEDS_PERSON: Final = {
@@ -184,7 +182,7 @@ class Sqlite:
                     raise
             raise
 
-    async def _call(self, function: Callable[[], T]) -> T:
+    async def _call[T](self, function: Callable[[], T]) -> T:
         """Call a function in the thread of the connection, and classify errors."""
         try:
             if self._thread is None:
