@@ -29,7 +29,7 @@ from support.processes.services import TESTS, ReplicaProcess
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with (
-        Cluster(tmp_path_factory.mktemp("typed"), version=1) as cluster,
+        Cluster(tmp_path_factory.mktemp("typed")) as cluster,
         pytest.MonkeyPatch.context() as patch,
     ):
         nodes = tuple(
@@ -169,7 +169,7 @@ def test_the_check_of_a_service_keeps_the_order_and_waits_for_no_replica(cluster
             call.cancel()
             return session
 
-    with ReplicaProcess(cluster, "absent", 1, machine="support.machines.typed:Idle", schemas=()) as one:
+    with ReplicaProcess(cluster, "absent", 1, machine="support.machines.typed:Deaf", schemas=()) as one:
         one.wait_until_ready()
     session = asyncio.run(story())
     with Client.from_directory(cluster.directory) as client:
@@ -217,7 +217,7 @@ def test_the_printed_command_repairs_a_halted_service_also_after_an_election(clu
     found = health(cluster, "divider", "halted")
     assert (found["problem"]["code"], found["problem"]["facts"]["position"]) == ("service_halted", at)
     assert str(at) in found["why"]
-    (command,) = found["remedies"].values()
+    (command,) = (one for one in found["remedies"].values() if " skip " in one)
     for words in (["status"], ["top", "--once", "--every", "0.1"]):
         assert command in sequencer_here(*words, "--dir", cluster.directory).stdout
     assert sequencer_here(*shlex.split(command)[1:]).returncode == 0
@@ -244,12 +244,12 @@ def test_a_divergence_is_traced_to_its_attribute(cluster: Cluster) -> None:
         one.wait_until_ready()
     (command,) = health(cluster, "drifter", "down")["remedies"].values()
     assert "--name drifter" in command
-    with replica(cluster, "Drifter", 2) as one, replica(cluster, "Drifter", 3) as other:
+    with replica(cluster, "Drifter", 2) as one, replica(cluster, "Drifter", 3):
         with Client.from_directory(cluster.directory) as client, client.open_session("drift") as session:
             session.publish(Drift())
         sequencer_here("service", "snapshot", "drifter", "--dir", cluster.directory)
-        assert one.wait() == other.wait() == 1
-    health(cluster, "drifter", "diverged")
+        health(cluster, "drifter", "diverged")
+        wait_for(lambda: (one.state / "diverged-state-1").exists() or None, "the saved state")
     options = ("--log", cluster.log_directory(1), "--diverged", one.state / "diverged-state-1")
     result = sequencer("replay", "support.machines.typed:Drifter", *options)
     assert re.search(rf"Drifter\.host\D+{one.process.pid}\b", result.stdout), result.stderr

@@ -3,7 +3,6 @@
 Input: messages of a client that checks the log. Processes, loopback sockets and files are real. Replicas are killed,
 paused, slowed down, and restarted with and without their state; the leader is killed; one replica computes other
 outputs; some messages cannot be handled or decoded. Every wait is for a condition, with a time limit.
-The clusters have version 1, like those of an older release; tests on the stepped cluster cover the newer rules.
 """
 
 import json
@@ -28,16 +27,16 @@ pytestmark = pytest.mark.essential
 
 
 @pytest.fixture
-def lone(tmp_path: Path) -> Iterator[Cluster]:
+def lone(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Run one node, for tests in which only replicas matter."""
-    with Cluster(tmp_path, nodes=1, version=1) as cluster:
+    with Cluster(tmp_path, nodes=1, version=getattr(request, "param", None)) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """Run three nodes."""
-    with Cluster(tmp_path, version=1) as cluster:
+    with Cluster(tmp_path) as cluster:
         yield cluster
 
 
@@ -116,6 +115,7 @@ def test_killing_stopping_slowing_and_starting_replicas_changes_nothing_that_a_c
             replica.wait_until_ready()
         assert "snapshot loaded" in one.text() + two.text()
     assert asker.of(FrameKind.DIVERGENCE_REPORT) == []
+    assert [one.cause for one in asker.notices] == [asker.undecodable]
 
 
 def test_a_replica_goes_on_over_the_death_of_the_leader(cluster: Cluster) -> None:
@@ -198,10 +198,13 @@ def test_what_stops_a_service_is_skipped_under_load(lone: Cluster) -> None:
         assert asker.undecodable is not None
         skip(asker.undecodable)
         assert "undecodable" in one.text()
+        assert [notice.cause for notice in asker.notices] == [asker.positions[POISON], asker.undecodable]
         assert (one.stop(), two.stop()) == (ExitCode.OK, ExitCode.OK)
 
 
+@pytest.mark.parametrize("lone", [1], indirect=True)
 def test_when_one_of_two_is_wrong_both_stop_whichever_was_first(lone: Cluster) -> None:
+    """At cluster version 1 they exit. Later ones keep them running, which the stepped cluster covers."""
     asker = Asker(lone, "two")
     options = ("--replicas", "2")
     with (

@@ -85,10 +85,6 @@ class Strict(StateMachine):
         raise ValueError(f"no account {pay.account}")
 
 
-class Idle(StateMachine):
-    """Handles nothing."""
-
-
 class Deaf(StateMachine):
     """Takes divisions, and answers none."""
 

@@ -115,6 +115,7 @@ class Asker:
     Attributes:
         asked: Number of messages sent so far.
         answers: The replies so far, each with its frame.
+        notices: Outputs that report an input as not handled.
         frames: Other frames of the service.
         published: Number of requests that were read back from the log.
         undecodable: Position of the message that cannot be decoded; None before it was read.
@@ -130,6 +131,7 @@ class Asker:
         self.refused = 0
         self.published = 0
         self.answers: list[tuple[Answer, _native.Frame]] = [] if before is None else list(before.answers)
+        self.notices: list[_native.Frame] = []
         self.frames: list[_native.Frame] = []
         self.positions: dict[int, int] = {}
         self.undecodable: int | None = None
@@ -196,7 +198,8 @@ class Asker:
         assert [answer for answer, _ in self.answers] == [
             Answer(number, number) for number in range(1, len(self.answers) + 1)
         ]
-        assert [frame.source_sequence for _, frame in self.answers] == list(range(1, len(self.answers) + 1))
+        outputs = sorted([*(frame for _, frame in self.answers), *self.notices], key=lambda one: one.at)
+        assert [frame.source_sequence for frame in outputs] == list(range(1, len(outputs) + 1))
 
     def of(self, kind: FrameKind) -> list[_native.Frame]:
         """Return the other frames of one kind."""
@@ -210,7 +213,13 @@ class Asker:
             self.undecodable = frame.at
         if frame.source_id != self.service or frame.kind == FrameKind.MESSAGE:
             return
-        if frame.kind == FrameKind.OUTPUT:
+        if (
+            frame.kind == FrameKind.OUTPUT
+            and frame.cause in (self.undecodable, self.positions.get(POISON))
+            and frame.schema_id != ANSWER
+        ):
+            self.notices.append(frame)
+        elif frame.kind == FrameKind.OUTPUT:
             assert frame.schema_id == ANSWER
             self.answers.append((msgspec.msgpack.decode(frame.payload, type=Answer), frame))
         else:
