@@ -24,7 +24,7 @@ _TAKEN = {
     "conftest",
     "main",
 }
-_PRIVATE = (".env", ".env.*", "*.key", "*.incident", "*.parquet", "*.db", "*.db-*")
+_PRIVATE = (".env", ".env.*", "*.key", "*.incident", "*.parquet", "report.html", "*.db", "*.db-*")
 """Secrets, and files with messages."""
 _IGNORED = {
     ".gitignore": (".sequencer/", "__pycache__/", ".venv/", *_PRIVATE),
