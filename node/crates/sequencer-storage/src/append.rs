@@ -16,7 +16,7 @@ use crate::options::Durability;
 use crate::segment::{Segment, SegmentHeader, segment_name, spare_name};
 
 /// Number of empty segments kept ready. Creating one takes up to some tenths of a second while the disk is busy writing back full segments.
-const SPARES_READY: usize = 3;
+pub(crate) const SPARES_READY: usize = 3;
 /// Offset of the kind in a frame, see `docs/reference/wire.md`.
 const KIND_AT: usize = 9;
 
@@ -204,6 +204,10 @@ impl<D: Disk> Log<D> {
         }
         if self.spares.len() < SPARES_READY {
             self.start_spare()?;
+        } else if self.spares.len() > SPARES_READY && self.disk.free_bytes()? < self.options.reserve_bytes {
+            // Invariant: the reserve is free on the file system. Only appends can use a spare, and snapshots need room too.
+            let (name, _file) = self.spares.remove(0);
+            self.disk.remove(&name)?;
         }
         Ok(())
     }

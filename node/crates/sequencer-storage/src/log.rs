@@ -17,6 +17,7 @@ use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{ClusterVersion, HardState, LogEnd, Position, Term, TermTable};
 
 use crate::append::AppendPlan;
+use crate::append::SPARES_READY;
 use crate::background_saves::{Saved, Saving};
 use crate::disk::{Disk, SyncId};
 use crate::error::StorageError;
@@ -104,7 +105,7 @@ pub struct Log<D: Disk> {
 /// Free space on the disk.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Free bytes for new files, including prepared segments.
+    /// Free bytes of the file system, and the spares that trims have left. Those that are always kept ready do not count: each is replaced when it is used.
     pub free_bytes: u64,
     /// The free bytes are below the reserve.
     pub is_low: bool,
@@ -152,7 +153,7 @@ impl<D: Disk> Log<D> {
     /// `Disk`: the log is poisoned.
     pub fn space(&mut self) -> Result<Space, StorageError> {
         self.guarded(|log| {
-            let spares = log.spares.len() as u64 * log.options.segment_bytes;
+            let spares = log.spares.len().saturating_sub(SPARES_READY) as u64 * log.options.segment_bytes;
             let free_bytes = log.disk.free_bytes()?.saturating_add(spares);
             Ok(Space { free_bytes, is_low: free_bytes < log.options.reserve_bytes })
         })

@@ -179,6 +179,30 @@ fn no_room_for_a_snapshot_or_an_installation_changes_nothing() {
     assert_eq!(log.log_end(), installed);
 }
 
+#[test]
+fn spares_hide_no_lack_of_the_reserve() {
+    let (disk, log, _) = filled(700);
+    log.close().unwrap();
+    let (mut log, _) = Log::open(disk.clone(), Options { reserve_bytes: SEGMENT, ..fsync() }).unwrap();
+    log.save_snapshot(boundary(700), &snapshot_bytes(boundary(700))).unwrap();
+    log.trim(boundary(700).position).unwrap();
+    // Other files fill the disk.
+    disk.set_free_bytes(Some(0));
+    let before = log.space().unwrap();
+    assert!(before.free_bytes > SEGMENT, "the trim has left more spares than the log keeps ready");
+    log.maintain().unwrap();
+    assert_eq!((log.space().unwrap(), disk.clone().free_bytes()), (before, Ok(SEGMENT)));
+
+    for _ in 0..8 {
+        disk.set_free_bytes(Some(0));
+        log.maintain().unwrap();
+    }
+    assert_eq!(
+        (log.space().unwrap(), log.has_spare()),
+        (sequencer_storage::Space { free_bytes: 0, is_low: true }, true)
+    );
+}
+
 type Change = fn(&mut Log<SimDisk>) -> Result<(), StorageError>;
 
 #[test]
