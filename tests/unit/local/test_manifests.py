@@ -205,6 +205,13 @@ def test_a_rate_sizes_memory_and_volumes_unless_a_table_does(printed):
     )
 
 
+def test_a_rate_without_a_cluster_table_names_the_volume_and_the_backup(printed):
+    assert "spec.backup" not in printed().err
+    edit("rate = 1", "rate = 100")
+    said = printed()
+    assert "main" not in specs(said.out) and "spec.backup" in said.err and "57Gi" in said.err
+
+
 def add_fix(lines='dictionary = "orders.xml"', table=""):
     add("services.fix", f'entrypoints = ["more:Fix"]\nconfigFile = "fix.toml"\n{table}')
     allow = "" if "allow" in lines else "allow = ['192.0.2.1']\n"

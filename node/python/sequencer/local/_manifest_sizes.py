@@ -40,9 +40,23 @@ def service_sizes(entry: Entry, machines: Machines, notes: list[str]) -> dict[st
 def cluster_sizes(project: Project, table: Entry) -> dict[str, object]:
     """Return the fields that give the members room for the messages of all services."""
     storage: dict[str, Any] = table.read("storage", dict[str, Any], {})
-    gib = math.ceil(sum(map(_rate, project.services)) * _LOG_S * LOG_BYTES / _GIB)
+    gib = _log_gib(project, _LOG_S)
     is_stated = storage.get("type") == "Host" or not storage.keys().isdisjoint({"size", "path"})
     return {} if is_stated or gib <= _DEFAULT_VOLUME_GIB else {"storage": storage | {"size": f"{gib}Gi"}}
+
+
+def note_cluster_needs(project: Project, cluster: str, notes: list[str]) -> None:
+    """Say what the rates need of a cluster whose manifest is elsewhere, if the default volumes lack the room."""
+    if (month_gib := _log_gib(project, 30 * 86_400)) > _DEFAULT_VOLUME_GIB:
+        notes.append(
+            f"At these rates, the log grows by {month_gib}Gi a month. Cluster {cluster} needs spec.backup.stores, "
+            f"without which it trims nothing, and {_log_gib(project, _LOG_S)}Gi of spec.storage.size for this project. "
+            f"With a table [tool.sequencer.cluster] in {PROJECT_FILE}, this command writes that resource."
+        )
+
+
+def _log_gib(project: Project, span_s: int) -> int:
+    return math.ceil(sum(map(_rate, project.services)) * span_s * LOG_BYTES / _GIB)
 
 
 def _rate(entry: Entry) -> float:

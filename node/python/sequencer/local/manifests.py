@@ -43,7 +43,7 @@ from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_clie
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local._http_manifests import http_resources
 from sequencer.local._manifest_secrets import refuse_secrets, without_default_secrets
-from sequencer.local._manifest_sizes import cluster_sizes, service_sizes
+from sequencer.local._manifest_sizes import cluster_sizes, note_cluster_needs, service_sizes
 from sequencer.local._resource_check import check_resource, with_quantities
 from sequencer.local._toml_text import toml_text
 from sequencer.local._yaml_text import Commented, yaml_text
@@ -114,11 +114,12 @@ def project_manifests(
         resources.append(
             _resource("SequencerCluster", table, _with_backup(table) | cluster_sizes(project, table) | more)
         )
-    elif identities:
-        text = ", ".join(msgspec.json.encode(one).decode() for one in identities)
-        notes.append(
-            f"An HTTP gateway needs its certificate. Add this to spec.identities of {cluster}: {text}"
-        )
+    else:
+        note_cluster_needs(project, cluster, notes)
+        if text := ", ".join(msgspec.json.encode(one).decode() for one in identities):
+            notes.append(
+                f"An HTTP gateway needs its certificate. Add this to spec.identities of {cluster}: {text}"
+            )
     choices = _client_schemas(project, machines)
     together = {
         kind: sorted(one.name for one in entries)
