@@ -49,7 +49,14 @@ HOLD_EVERYWHERE = {
         "replaced_but_open",
         "slow_syncs",
     ),
-    *("store_gap", "store_lag_unknown", "store_left_behind", "store_not_named", "store_not_restorable"),
+    *(
+        "store_damaged",
+        "store_gap",
+        "store_lag_unknown",
+        "store_left_behind",
+        "store_not_named",
+        "store_not_restorable",
+    ),
     *("store_check_crashed", "store_cold_for_reader", "store_hold_stuck", "store_silent", "store_unreadable"),
     *("gateway_down", "gateway_unheard", "trim_held"),
 }

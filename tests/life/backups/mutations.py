@@ -53,6 +53,7 @@ MUTATIONS = {
         ),
         hint=-14,
     ),
+    "trim-trusts-the-hold": Mutation(always(True), hint=-49),
     "busy-copy-never-finds-a-state": Mutation(returns(False), hint=-19),
     "parts-are-never-merged": Mutation(returns(False), hint=-7),
     "restored-cluster-keeps-merged-parts": Mutation(always(False), hint=-23),
@@ -70,6 +71,7 @@ MUTATIONS = {
     "gateway-and-service-share-snapshots": Mutation(returns(False), hint=-22),
     # A check misses the fault.
     "damaged-log-stays-needed": Mutation(always(False), hint=-34),
+    "old-log-is-never-read": Mutation(returns(None), hint=-50),
     "disks-are-wiped-before-the-stores-have-the-log": Mutation(always(True, 3), returns(True), hint=-29),
     "open-cluster-is-wiped": Mutation(returns(True), hint=-33),
     "backup-with-a-hole-is-ready": Mutation(

@@ -208,6 +208,69 @@ class Operations(Restores):
             self.ground.run(0.1)
             self.counts["trims"] += main.status().positions.start > status.positions.start
 
+    def rot(self, what, dice):
+        """Harm reported parts that the node still has, and then shrink its disk, so that it trims by itself."""
+        main = self.main
+        if not main.stores:
+            return
+        self._fill()
+        self._fill()
+        self.wait()
+        status, stores = main.status(), [self.stores[url] for url in main.stores]
+        start, floor = max(status.positions.start, main.log.start), status.retention.floor
+        held = [self.stores[one.store] for one in status.retention.stores if one.store in main.stores]
+        is_healthy = main.is_archiving and not self.is_harmed and all(one.is_sound for one in stores)
+        for store in stores:
+            names = sorted(one for one in store.objects if one.startswith(f"clusters/{main.uuid}/log/"))
+            names = [one for one in names if start <= parts_among([one])[0].first < status.positions.snapshot]
+            for name in dice.sample(names[:-1], min(2, len(names[:-1]))):
+                self.story.tell(f"{store} {what}s {name}")
+                store.harm([name], removes=what == "lose")
+        main.node.set_free_bytes(SMALL_LIMITS.reserve_bytes + SMALL_LIMITS.segment_bytes // 2)
+        has_trimmed = self.ground.run(10.0, lambda: main.status().retention.floor > floor)
+        main.node.set_free_bytes(None)
+        self.ground.run(0.1)
+        self.counts["automatic trims"] += has_trimmed
+        is_free = is_healthy and status.retention.holder.kind == "archive" and len(held) == len(stores)
+        require(
+            has_trimmed or not is_free,
+            "the log levels off",
+            f"{main} trims nothing: {main.status().retention}",
+        )
+        for store in held if has_trimmed else ():
+            intact = parts_among(store.objects.keys() - store.damaged)
+            cuts = (int(name[-20:]) for name in store.objects if f"{main.uuid}/upkeep/cuts/" in name)
+            position = main.log.missing(intact, max([start, *cuts]), main.status().retention.floor)
+            text = f"{main} has trimmed the frame at {position}, of which {store} has no intact copy"
+            require(position is None, "a good copy stays", text)
+
+    def scrub(self, *_):
+        """Let an hour pass. The archiver must have repaired each damaged part by then, or name it."""
+        main = self.main
+        stores = [self.stores[url] for url in main.stores]
+        if not main.is_archiving or self.is_risky or not all(one.is_sound for one in stores):
+            return
+        self._retire()
+        self.ground.run(3.0)
+        self.system.jump(3700)
+        self.disturb(seconds=2.0)
+        self.ground.run(0.3)
+        self._pass_fence()
+
+        def unknown():
+            claims = zip(stores, main.archiver_status()["stores"], strict=True)
+            return [
+                part
+                for store, claim in claims
+                for part in parts_among(store.damaged & store.objects.keys())
+                if part.folder == main.uuid
+                and not (store.forbids_deletion or store.cuts)
+                and f"log-{part.first}-{part.end}" not in claim["damaged"]
+            ]
+
+        self.ground.run(10.0, lambda: not unknown())
+        require(not unknown(), "damage is found", f"the archiver says nothing of {unknown()}")
+
     def _fill(self):
         """Write more than a segment, and wait until the node has saved a snapshot of its core."""
         main = self.main

@@ -224,6 +224,13 @@ def _return(dice):
     return [*before, "traffic", dice.choice(returns), "traffic", dice.choice((*PROBES, "regret", "blackout"))]
 
 
+def _rot(dice):
+    """Harm stored log before an automatic trim, and after it."""
+    before = dice.choice(([], [], ["quiet:hours"], ["restart_archiver"], ["outage:flaky"], ["snapshot:all"]))
+    after = dice.choice(([], ["damage:oldest", "scrub"], ["damage:part", "scrub"]))
+    return [*before, f"rot:{dice.choice(('damage', 'lose'))}", *after, dice.choice(PROBES)]
+
+
 def _long_shot(dice):
     """Return steps that some faults need, and that the other episodes hardly ever combine."""
     return dice.choice(
@@ -312,6 +319,8 @@ KNOWN = {
     -46: ("backup, wait, replace:latest, regret", {}),
     -47: ("backup, traffic, wait, miss_move, traffic, probe:verify", {"stores": 2}),
     -48: ("backup, wait, blackout, blackout:all, outage:down, blackout", {"stores": 2}),
+    -49: ("backup, traffic, wait, rot:damage, traffic, rot:lose, probe:verify", {}),
+    -50: ("backup, traffic, wait, trim, damage:oldest, scrub", {}),
     -100: ("backup, traffic, wait, lose_tail", {}),
 }
 """Steps and setting of the negative seeds: a short history for each fault that backups once had."""
@@ -353,4 +362,6 @@ def plan(seed):
     if seed % 3 == 1:
         words += _return(random.Random(f"return {seed}"))  # noqa: S311
         setting = setting._replace(stores=2) if "miss_move" in words else setting
+    if seed % 5 == 0:
+        words += _rot(random.Random(f"rot {seed}"))  # noqa: S311
     return setting, [parse(word, dice.getrandbits(32)) for word in words]

@@ -155,12 +155,12 @@ def test_the_cluster_refuses_messages_while_a_lost_store_fills_its_disks(
                 session.publish_many([bytes(4000)] * 100)
                 published += 100
 
-        def once_stored() -> NodeStatus | None:
+        def once_trimmed() -> NodeStatus | None:
             status = status_of(cluster)
-            return status if status.positions.commit - status.retention.archived < 8 * MIB else None
+            return status if status.positions.commit - status.retention.floor < 8 * MIB else None
 
         # As long as the log is stored, the nodes trim it, and their disks are large enough for any amount.
-        publish_until(lambda: wait_for(once_stored, "the archiver keeps up").positions.start > 24 * MIB)
+        publish_until(lambda: wait_for(once_trimmed, "the archiver keeps up").positions.start > 24 * MIB)
         s3.stop()
         with pytest.raises(LogFullError):
             publish_until(lambda: False)

@@ -102,6 +102,12 @@ CASES: list[Case] = [
         "The backup of cluster trading/main has a new gap: it cannot be restored to some points in time.",
     ),
     (
+        "SequencerBackupDamaged",
+        {series("sequencer_backup_damaged_objects", sequencer_cluster="main", store="s3://a"): always(1)},
+        CLUSTER,
+        "The backup of cluster trading/main has damaged objects.",
+    ),
+    (
         "SequencerStoreCannotCatchUp",
         {
             series(
@@ -123,7 +129,7 @@ CASES: list[Case] = [
             for task in ("retention", "thinning")
         },
         {**CLUSTER, "task": "retention"},
-        "The archiver of cluster trading/main fails at retention, so a store keeps growing.",
+        "The archiver of cluster trading/main fails at retention, so a store keeps growing, or is not checked.",
     ),
     (
         "SequencerDrillFailed",

@@ -1,8 +1,16 @@
 """Without `retain_bytes`, a node trims what a restorable backup has, and nothing else. The cluster is stepped."""
 
+from pathlib import Path
+
+import msgspec
 import pytest
-from sequencer.backup import StoredCluster
+from sequencer.archiving import _verifier
+from sequencer.backup import BackupStores, StoredCluster
+from sequencer.errors import NotAuthorizedError
+from sequencer.object_store import ObjectStore, new_key
+from support.logs.stored import damage
 from support.stepped.backup import Backup
+from support.stepped.cluster import SMALL_LIMITS
 
 ROOM = 3 << 20
 
@@ -42,3 +50,125 @@ def test_other_log_stays_and_the_status_warns_in_time(tmp_path, monkeypatch, lac
     fill(backup, ROOM * 7 // 8)
     status = backup.cluster.status()
     assert (status.positions.start, status.disk.is_filling, status.disk.is_low) == (0, True, False)
+
+
+def truncate(path):
+    path.write_bytes(path.read_bytes()[:-1])
+
+
+def empty(path):
+    path.write_bytes(b"")
+
+
+@pytest.mark.parametrize("harm", [damage, truncate, empty, Path.unlink])
+@pytest.mark.parametrize("retain_bytes", [0, ROOM // 3])
+def test_reported_log_is_repaired_before_it_is_trimmed(tmp_path, harm, retain_bytes):
+    backup = Backup(tmp_path, limits=msgspec.structs.replace(SMALL_LIMITS, retain_bytes=retain_bytes))
+    backup.start("one", "two")
+    at = backup.publish()
+    fill(backup, ROOM // 4)
+    for store in ("one", "two"):
+        backup.wait_for_hold(store, at + 1)
+        harm(backup.path(store, at))
+    fill(backup, ROOM // 2)
+    start = backup.cluster.status().positions.start
+    assert start > at and backup.has_all("one", start) and backup.has_all("two", start)
+
+
+def test_log_that_cannot_be_repaired_stays_and_the_status_names_its_store(tmp_path, monkeypatch):
+    def refuse_old_log(frames, first, term):
+        if first <= at:
+            raise NotAuthorizedError("The bucket refuses this object.")
+        return save(frames, first, term)
+
+    backup = Backup(tmp_path)
+    (archiver,) = backup.start("one")
+    backup.wait_for_hold("one", (at := backup.publish()) + 1)
+    damage(backup.path("one", at))
+    save = archiver.archive.save
+    monkeypatch.setattr(archiver.archive, "save", refuse_old_log)
+    fill(backup, ROOM * 7 // 8)
+    status = backup.cluster.status()
+    holder = status.retention.holder
+    assert (status.retention.floor, status.disk.is_filling) == (0, True)
+    assert (holder.name, holder.position) == (backup.url("one"), 0)
+    monkeypatch.undo()
+    backup.cluster.run_until(lambda: backup.cluster.status().positions.start > at, 600)
+    assert backup.has_all("one", backup.cluster.status().positions.start)
+
+
+def test_nothing_is_trimmed_without_the_archiver(tmp_path):
+    backup = Backup(tmp_path)
+    backup.start("one")
+    fill(backup, ROOM // 3)
+    backup.program.kill()
+    fill(backup, ROOM // 2)
+    status = backup.cluster.status()
+    assert (status.retention.floor, status.retention.holder.name) == (0, backup.url("one"))
+    assert status.disk.is_filling
+
+
+def pass_hour(backup):
+    backup.cluster.jump(3600)
+    backup.cluster.run(8)
+
+
+@pytest.mark.parametrize("stores", [("one",), ("one", "two")])
+def test_the_scrub_reads_trimmed_log_in_steps_through_restarts(tmp_path, monkeypatch, stores):
+    monkeypatch.setattr(_verifier, "PART_BYTES_MAX", 1)
+    monkeypatch.setattr(_verifier, "_SCRUB_STEPS", 4)
+    monkeypatch.setattr("sequencer.backup.Merger.merge", lambda *_: False)
+    backup = Backup(tmp_path)
+    backup.start(*stores)
+    fill(backup, ROOM // 8)
+    at = backup.publish()
+    fill(backup, ROOM // 16)
+    backup.wait_for_hold("one", floor := backup.cluster.end_segment())
+    backup.cluster.run(2)
+    backup.cluster.trim(floor)
+    # With a newer state of the core, only the scrub reads that part.
+    backup.cluster.jump(3600)
+    backup.publish()
+    backup.cluster.run(8)
+    damage(path := backup.path("one", at))
+    name, found = f"log-{int(path.name[:20])}-{int(path.name[21:41])}", []
+    for _ in range(3):
+        backup.program.kill()
+        backup.start(*stores)
+        backup.publish()
+        pass_hour(backup)
+        found.append(backup.process.monitor.status().stores[0].damaged)
+    if len(stores) == 2:
+        assert found == [()] * 3 and backup.has_all("one", floor)
+    else:
+        assert found[-1] == (name,)
+        (summary,) = BackupStores([backup.url("one")]).status()
+        assert summary.damaged == (name,) and summary.start > at and not summary.obstacle
+
+
+def test_verify_notes_damage_without_a_key_and_the_archiver_repairs_it(tmp_path, monkeypatch):
+    backup = Backup(tmp_path)
+    backup.start("one")
+    at = backup.publish()
+    backup.publish()
+    damage(backup.path("one", at))
+    with monkeypatch.context() as patch:
+        patch.setenv("SEQUENCER_STORE_KEY", new_key())
+        stores = BackupStores([backup.url("one")])
+    assert not stores.verify().is_intact and stores.status()[0].damaged
+    assert not ObjectStore(backup.url("one")).key_notes.states()
+    pass_hour(backup)
+    assert not stores.status()[0].damaged and backup.has_all("one", at + 1)
+
+
+def test_damage_that_the_newest_point_needs_cannot_be_accepted(tmp_path):
+    backup = Backup(tmp_path)
+    backup.start("one")
+    at = backup.publish()
+    backup.publish()
+    backup.program.kill()
+    damage(backup.path("one", at))
+    stores = BackupStores([backup.url("one")])
+    assert not stores.verify().is_intact
+    (name,) = stores.status()[0].damaged
+    assert not stores.verify(ignored=[name]).is_intact and stores.status()[0].damaged == (name,)

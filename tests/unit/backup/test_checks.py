@@ -248,7 +248,7 @@ def test_a_repair_that_ends_inside_a_frame_stores_only_whole_frames(tmp_path, cu
 
     end = Position(stored.at[3] + cut)
     repair = repair_log(stored.archive, Span(stored.at[1], end), nodes=read)
-    assert repair == ([(stored.at[2], stored.at[3])], [(stored.at[3], end)])
+    assert repair == ([(stored.at[2], stored.at[3])], [(stored.at[3], end)], [])
     assert {part.end for part in stored.archive.own_parts()} <= set(stored.at)
 
 
@@ -260,7 +260,7 @@ def test_a_gap_is_not_filled_from_a_store_with_another_history(tmp_path, fork):
         own.path(part).unlink()
     gap = [Span(own.at[2], own.at[4])]
     repair = repair_log(own.archive, Span(own.at[0], own.at[-1]), others=[other.archive])
-    assert repair == ((gap, []) if fork is None else ([], gap))
+    assert repair == ((gap, [], []) if fork is None else ([], gap, []))
 
 
 def test_the_commands_show_a_gap_and_repair_it_as_they_advise(tmp_path, monkeypatch, capsys):

@@ -156,6 +156,7 @@ CASES = {
         observed({"retention": {"archived": 9000}}, store=BEHIND),
         ["store_not_written"],
     ),
+    "damage": (observed(store={"damaged": ("log-0-80",)}), ["store_damaged"]),
     "crashed check": (observed(store={"has_check_crashed": True}), ["store_check_crashed"]),
     "stuck hold": (
         observed(

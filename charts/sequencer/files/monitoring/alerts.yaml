@@ -572,16 +572,25 @@ groups:
             cannot be restored to some points in time.
           runbook_url: docs/guides/alerts.md#sequencerbackuphasgap
 
+      - alert: SequencerBackupDamaged
+        expr: max by (namespace, sequencer_cluster) (sequencer_backup_damaged_objects) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The backup of cluster {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} has damaged objects.
+          runbook_url: docs/guides/alerts.md#sequencerbackupdamaged
+
       # The other tasks only delete, which a bucket may forbid on purpose.
       - alert: SequencerBackupUpkeepFailing
         expr: |
-          max by (namespace, sequencer_cluster, task) (sequencer_backup_upkeep_is_failing{task=~"merging|retention"}) == 1
+          max by (namespace, sequencer_cluster, task) (sequencer_backup_upkeep_is_failing{task=~"merging|retention|scrubbing"}) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: >-
             The archiver of cluster {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} fails at
-            {{ $labels.task }}, so a store keeps growing.
+            {{ $labels.task }}, so a store keeps growing, or is not checked.
           runbook_url: docs/guides/alerts.md#sequencerbackupupkeepfailing
 
       - alert: SequencerStoreCannotCatchUp

@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Sequence
+from itertools import starmap
 from typing import Final
 
 from sequencer._backoff import Backoff
@@ -9,6 +10,7 @@ from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._share import Share
 from sequencer.backup import LogArchive, Repair, Span, read_cut, repair_log
+from sequencer.backup._notes import Damage, DamageNotes, damage_name
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting.recurring import RecurringTask
@@ -29,6 +31,9 @@ class Mender:
     Args:
         nodes: Is used for nothing else.
         others: The log in the other stores.
+
+    Attributes:
+        archiver: The copy in that store.
     """
 
     def __init__(
@@ -38,7 +43,7 @@ class Mender:
         others: Sequence[LogArchive],
         environment: Environment = SYSTEM,
     ) -> None:
-        self._archiver = archiver
+        self.archiver = archiver
         self._nodes = nodes
         self._others = others
         self._checked: Span | None = None
@@ -52,31 +57,31 @@ class Mender:
     @property
     def name(self) -> str:
         """Name of the store in the log."""
-        return self._archiver.store
+        return self.archiver.store
 
     @property
     def is_failing(self) -> bool:
         """Whether the store takes nothing at the moment."""
-        return bool(self._archiver.trouble)
+        return bool(self.archiver.trouble)
 
     @property
     def is_restorable(self) -> bool:
         """Whether its last check found that a cluster can be restored from it."""
-        return self._archiver.is_restorable
+        return self.archiver.is_restorable
 
     @property
     def share(self) -> Share:
         """Whether the shared hold stands for the store."""
-        return self._archiver.share
+        return self.archiver.share
 
     @property
     def sees_shared_hold(self) -> bool:
         """Whether the stored log shows that the cluster has a shared hold."""
-        return self._archiver.sees_shared_hold
+        return self.archiver.sees_shared_hold
 
     def stored_from(self, needed: Position) -> Span | None:
         """Return log that the store has, and that begins at or before a position; None until it was checked."""
-        copied, checked = self._archiver.copied, self._checked
+        copied, checked = self.archiver.copied, self._checked
         if copied is None or copied.first <= needed:
             return copied
         if checked is None or self._checked_for != copied.first or not checked.first <= needed <= checked.end:
@@ -87,7 +92,7 @@ class Mender:
 
     def turn(self) -> None:
         """Start a check or a repair on the executor if one is due."""
-        archiver, ticket = self._archiver, self._archiver.check.gate.ticket
+        archiver, ticket = self.archiver, self.archiver.check.gate.ticket
         if archiver.copied and (self._unchecked() or self._suspect or archiver.suspects or archiver.unproven):
             self._task.turn(ticket)
 
@@ -97,7 +102,7 @@ class Mender:
         return None if checked is None or upto is None or checked.end >= upto else Span(checked.end, upto)
 
     def _work(self, ticket: int) -> float:
-        with self._archiver.check.gate.writing(ticket) as may_write:
+        with self.archiver.check.gate.writing(ticket) as may_write:
             return self._mend() if may_write else 0.0
 
     def _mend(self) -> float:
@@ -106,9 +111,9 @@ class Mender:
             if self._repair_suspects() or has_moved:
                 self._pause.reset()
                 return 0.0
-            if (unproven := self._archiver.unproven) is not None:
+            if (unproven := self.archiver.unproven) is not None:
                 # What retention has deleted is no gap, even if the nodes still have it.
-                archive = self._archiver.archive
+                archive = self.archiver.archive
                 cut = read_cut(archive.store, archive.cluster)
                 first = unproven.first if cut is None else max(unproven.first, cut.start)
                 self._repair(Span(min(first, unproven.end), unproven.end), reads=False)
@@ -119,7 +124,7 @@ class Mender:
 
     def _repair_suspects(self) -> bool:
         """Repair what the archiver has noticed, and keep the rest for later; return whether all of it is repaired."""
-        suspects = self._archiver.suspects
+        suspects = self.archiver.suspects
         while suspects:
             new = suspects.popleft()
             known = self._suspect or new
@@ -127,9 +132,9 @@ class Mender:
         if self._suspect is None:
             return False
         first, end = self._suspect
-        if end > (position := self._archiver.position):
+        if end > (position := self.archiver.position):
             # The rest may have moved to a branch. Another store may still have that lost log.
-            end = min(end, max(position, self._archiver.archive.end()))
+            end = min(end, max(position, self.archiver.archive.end()))
         missing = self._repair(Span(min(first, end), end), reads=True).missing
         self._suspect = Span(missing[0].first, missing[-1].end) if missing else None
         return not missing
@@ -142,9 +147,7 @@ class Mender:
         end = span.end
         if span.end - span.first > _STEP_BYTES:
             # A span must end where a frame ends.
-            ends = (
-                part.end for part in self._archiver.archive.parts_from(Position(span.first + _STEP_BYTES))
-            )
+            ends = (part.end for part in self.archiver.archive.parts_from(Position(span.first + _STEP_BYTES)))
             end = min(end, next(ends, end))
         if missing := self._repair(Span(span.first, end), reads=True).missing:
             end = missing[0].first
@@ -155,8 +158,23 @@ class Mender:
         return end > span.first
 
     def _repair(self, span: Span, *, reads: bool) -> Repair:
-        archive, nodes = self._archiver.archive, self._nodes.read
-        repair = repair_log(archive, span, nodes=nodes, others=self._others, reads=reads, extends=False)
+        return self.repair(span, self._nodes, reads=reads)
+
+    def repair(self, span: Span, nodes: NodeLog, *, reads: bool) -> Repair:
+        """Run `repair_log`, and note in the store what stays damaged. Any thread may call this with its own `nodes`."""
+        archive = self.archiver.archive
+        repair = repair_log(archive, span, nodes=nodes.read, others=self._others, reads=reads, extends=False)
+        if reads:
+            notes, damaged = DamageNotes(archive.store, archive.cluster), repair.damaged
+            known = notes.parts(Damage.FOUND, Damage.ACCEPTED)
+            over = [one for one in known if one not in damaged and one[0] < span.end and span.first < one[1]]
+            notes.write(Damage.OVER, starmap(damage_name, over))
+            notes.write(Damage.FOUND, starmap(damage_name, damaged))
+            for first, end in (new := [one for one in damaged if one not in known]):
+                facts = {"store": self.name, "start": first, "end": end, "next": "see sequencer doctor"}
+                _LOG.error("a part of the stored log is damaged, and has no copy", extra={"facts": facts})
+            if new or over:
+                self.archiver.check.wake()
         if repair.repaired:
-            self._archiver.note_repair()
+            self.archiver.note_repair()
         return repair

@@ -17,6 +17,7 @@ from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
 from sequencer.archiving._returning_store import ReturningStore
 from sequencer.archiving._store_mark import StoreMark
 from sequencer.archiving._upkeep import Upkeep
+from sequencer.archiving._verifier import Verifier
 from sequencer.archiving.monitoring import BackupMonitor, serve_backup
 from sequencer.backup import LogArchive, store_name
 from sequencer.environment import SYSTEM, Environment
@@ -109,6 +110,12 @@ class ArchiverProcess:
             )
             for archiver in self.archivers
         ]
+        self._verifier = Verifier(
+            self._menders,
+            NodeLog(admin.log_client(), addresses, environment=environment),
+            self._reports.trim,
+            environment,
+        )
         self._returning = [
             ReturningStore(one, [other for other in stores if other is not one.archive.store], environment)
             for one in self.archivers
@@ -132,7 +139,7 @@ class ArchiverProcess:
         self.report()
 
     def report(self) -> None:
-        """Keep the status current, start repairs, lift a fence, and report how much log each store has.
+        """Keep the status current, start repairs and trims, lift a fence, and report how much log each store has.
 
         Raises:
             NotAuthorizedError, ConfigError: Every store refuses the access.
@@ -153,6 +160,7 @@ class ArchiverProcess:
         for missed in self._missed:
             missed.turn()
         self._fence.turn()
+        self._verifier.turn(self._fence.answer)
         for mark in self._marks:
             mark.turn(self._fence.answer)
         copies = (archiver.copied for archiver in self.archivers)

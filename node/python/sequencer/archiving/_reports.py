@@ -113,6 +113,13 @@ class ArchiveReports:
         """Send a `cluster_version` command for another part of the archiver. A later `turn` passes on the reply."""
         self._sent[self._client.command(FrameKind.CLUSTER_VERSION, body)] = on_reply
 
+    def trim(self, floor: Position, on_done: Callable[[], None]) -> None:
+        """Request a trim once. After a failure, the leader names that log again."""
+        tag = self._client.command(
+            FrameKind.TRIM_FLOOR, _native.encode_body(FrameKind.TRIM_FLOOR, floor=floor)
+        )
+        self._sent[tag] = lambda reply: on_done() if reply.get("outcome") else None
+
     def turn(
         self,
         position: Position,

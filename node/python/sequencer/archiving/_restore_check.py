@@ -21,7 +21,7 @@ from sequencer.backup import (
     read_cut,
     time_of,
 )
-from sequencer.backup._notes import CrashNote
+from sequencer.backup._notes import CrashNote, Damage, DamageNotes
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting.recurring import RecurringTask
@@ -140,6 +140,8 @@ class RestoreCheck:
         self._surveys = RecurringTask("survey", self._survey_and_choose_pause, environment)
         self._clock = environment.clock
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
+        self.damaged: tuple[str, ...] = ()
+        """Objects that were found damaged, and are neither repaired nor accepted."""
         self.gate = WriteGate()
         """Checks, searches and repairs pass this gate before they write to the store."""
 
@@ -229,7 +231,7 @@ class RestoreCheck:
         began_at, store = datetime.fromtimestamp(self._clock.time(), UTC), self._archive.store
         try:
             if checked.state is not None:
-                window = StoredCluster([store], self._archive.cluster).window(checked.state)
+                window = self._stored().window(checked.state)
                 if checked.is_contradicted_by(window):
                     self._surveyed = None
                     self._checks.wake()
@@ -294,9 +296,15 @@ class RestoreCheck:
         elif obstacle != before and state.position > 0:
             _LOG.warning("no cluster can be restored", extra={"facts": {**facts, "why": obstacle}})
 
+    def _stored(self) -> StoredCluster:
+        store, cluster = self._archive.store, self._archive.cluster
+        notes = DamageNotes(store, cluster)
+        self.damaged = notes.names(Damage.FOUND)
+        return StoredCluster([store], cluster, damaged=notes.parts(Damage.FOUND, Damage.ACCEPTED))
+
     def _judge(self, followed: _native.CoreState, state: _native.CoreState, ticket: int) -> _Check:
         store, cluster = self._archive.store, self._archive.cluster
-        stored = StoredCluster([store], cluster)
+        stored = self._stored()
         if not stored.has_core(state.position):
             # Something was deleted from the store. With this state, the core needs none of it.
             self._save(state, ticket)

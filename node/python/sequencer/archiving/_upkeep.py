@@ -28,6 +28,7 @@ class Task(StrEnum):
     THINNING = "thinning"
     THINNING_BY_COUNT = "thinning by count"
     RETENTION = "retention"
+    SCRUBBING = "scrubbing"
     CATCHING_UP = "catching up"
 
 

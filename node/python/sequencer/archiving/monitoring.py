@@ -63,6 +63,8 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Why the store takes nothing, or gets nothing; otherwise empty."""
     upkeep_trouble: dict[str, str] = {}
     """Why a job such as merging or retention has failed the last time, by the name of that job."""
+    damaged: tuple[str, ...] = ()
+    """Objects that the archiver or `verify` has found damaged, and that are neither repaired nor accepted."""
 
     window: tuple[RestorableRange, ...] | None = None
     """Points that can be restored, oldest first, with gaps between the ranges; None while they are unknown."""
@@ -171,6 +173,7 @@ class BackupMonitor(Collector):
             services=services,
             trouble=trouble,
             upkeep_trouble={} if archiver.upkeep is None else archiver.upkeep.trouble,
+            damaged=archiver.check.damaged,
         )
 
     def ask_leader(self) -> None:
@@ -268,6 +271,11 @@ def _store_metrics(stores: Iterable[StoreStatus]) -> Iterable[Metric]:
         "Whether the newest point in the store can be restored.",
         labels=["store"],
     )
+    damaged = GaugeMetricFamily(
+        "sequencer_backup_damaged_objects",
+        "Objects in the store that were found damaged, and are neither repaired nor accepted.",
+        labels=["store"],
+    )
     failing = GaugeMetricFamily(
         "sequencer_backup_upkeep_is_failing",
         f"Whether the last run of a task in the upkeep of a store has failed: {', '.join(Task)}.",
@@ -291,6 +299,7 @@ def _store_metrics(stores: Iterable[StoreStatus]) -> Iterable[Metric]:
     )
     for store in stores:
         restorable.add_metric([store.store], store.is_restorable)
+        damaged.add_metric([store.store], len(store.damaged))
         for task in map(str, Task):
             failing.add_metric([store.store, task], task in store.upkeep_trouble)
         # Of a service and a gateway group of one name, the service counts.
@@ -303,7 +312,7 @@ def _store_metrics(stores: Iterable[StoreStatus]) -> Iterable[Metric]:
         for name, one in named.items():
             if one.replay_from is not None:
                 replay.add_metric([store.store, name], max(0, store.position - one.replay_from))
-    return restorable, failing, first, last, gaps, replay
+    return restorable, damaged, failing, first, last, gaps, replay
 
 
 def _recurring(

@@ -54,6 +54,8 @@ class FenceFacts(Struct, frozen=True):
     is_closed: bool = False
     is_copy: bool = False
     """Whether the cluster is a copy that was not activated, or a drill."""
+    to_trim: tuple[int, int] | None = None
+    """Start and end of the log that an archiver should verify in its stores, and then trim."""
 
     @property
     def is_open(self) -> bool:

@@ -54,6 +54,7 @@ class LogArchive:
         cluster: UUID of the cluster.
         keeps_page: `chain` uses its last page of the listing again, until a part turns out to be unusable. This is
             for one operation, which checks a stretch of the log and then reads it.
+        damaged: Start and end of parts that count as missing.
 
     Raises:
         UnavailableError, NotAuthorizedError: The store does not answer. All methods may raise these.
@@ -61,7 +62,15 @@ class LogArchive:
             log of ancestors may raise these.
     """
 
-    def __init__(self, store: ObjectStore, *, cluster: str, keeps_page: bool = False) -> None:
+    def __init__(
+        self,
+        store: ObjectStore,
+        *,
+        cluster: str,
+        keeps_page: bool = False,
+        damaged: Collection[tuple[Position, Position]] = (),
+    ) -> None:
+        self._damaged = damaged
         self.store = store
         self.cluster = cluster
         self._folder = f"clusters/{cluster}/log"
@@ -84,6 +93,10 @@ class LogArchive:
         """Return all parts without those of an ancestor, by position."""
         return list(self.parts_from())
 
+    def lists(self, part: LogPart) -> bool:
+        """Return whether a part is still listed. One that cannot be read may have been merged or cut off meanwhile."""
+        return part == next((one for one, _ in self.dated_parts(part.first) if one >= part), None)
+
     def has_log(self) -> bool:
         """Return whether the cluster has a part of its own."""
         return next(self.parts_from(), None) is not None
@@ -104,7 +117,8 @@ class LogArchive:
         return max(self.parts_from(last.end - 1), key=lambda part: part.end, default=last)
 
     def _part(self, one: Listed) -> LogPart | None:
-        return LogPart.parse(one.name, self.cluster) if one.bytes > 0 else None
+        part = LogPart.parse(one.name, self.cluster) if one.bytes > 0 else None
+        return None if part is None or (part.first, part.end) in self._damaged else part
 
     # The whole log, with that of the ancestors.
 

@@ -4,14 +4,17 @@
 clusters/CLUSTER/upkeep/cuts/POINT-START     retention has given up the points before POINT, and the log before START
 clusters/CLUSTER/upkeep/merged/POSITION      bookmarks of work that is done up to POSITION; also swept/ and thinned/
 clusters/CLUSTER/upkeep/crashes/NUMBER       odd while the archiver's check of this store crashes
+clusters/CLUSTER/upkeep/scrubbed/NUMBER-POSITION    the scrub continues at POSITION
+clusters/CLUSTER/upkeep/damage/NUMBER-STATE-NAME    the object NAME was found damaged, or that is accepted, or over
 ```
-A note is never changed, so buckets that forbid changes take them too. The newest one of a folder counts.
+A note is never changed, so buckets that forbid changes take them too. The newest one of a folder, or of a NAME, counts.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
+from enum import StrEnum
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -22,6 +25,7 @@ from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 _CUT: Final = re.compile(r"\d{20}-(\d{20})")
+_PART: Final = re.compile(r"log-(\d+)-(\d+)")
 _DELETED_MAX: Final = 100
 
 
@@ -125,6 +129,67 @@ class CrashNote:
         """Note the outcome of a check, if it differs from the previous one."""
         if has_crashed != self.read():
             self._changes.advance(Position(self._changes.read() + 1))
+
+
+def read_scrubbed(store: ObjectStore, cluster: str) -> tuple[int, Position]:
+    """Return the number of the scrub's last step, and the position at which it continues. Raises as `cuts_of`."""
+    newest = next(newest_first(store, _folder(cluster, "scrubbed")), None)
+    return (0, Position(0)) if newest is None else (newest.position, Position(int(newest.name[21:])))
+
+
+def note_scrubbed(store: ObjectStore, cluster: str, step: int, position: Position) -> None:
+    """Note a step of the scrub. Raises as `note_cut`."""
+    store.create(f"{_folder(cluster, 'scrubbed')}/{step:020d}-{position:020d}", b"")
+    _delete_before(store, _folder(cluster, "scrubbed"), Position(step))
+
+
+class Damage(StrEnum):
+    """What is known about an object that was found damaged."""
+
+    FOUND = "found"
+    """It is still damaged, as far as anybody knows."""
+    ACCEPTED = "accepted"
+    """A person has given it up."""
+    OVER = "over"
+    """It was repaired or deleted."""
+
+
+class DamageNotes:
+    """The damaged objects of one cluster in one store, as they were known when this object was created.
+
+    Raises:
+        As `Bookmark`.
+    """
+
+    def __init__(self, store: ObjectStore, cluster: str) -> None:
+        self._store, self._folder = store, _folder(cluster, "damage")
+        self._number, self._states = 0, dict[str, str]()
+        for one in oldest_first(store, self._folder):
+            state, _, name = one.name[21:].partition("-")
+            self._number, self._states[name] = one.position, state
+
+    def names(self, *states: Damage) -> tuple[str, ...]:
+        """Return the names of the objects in these states."""
+        return tuple(name for name, state in self._states.items() if state in states)
+
+    def parts(self, *states: Damage) -> list[tuple[Position, Position]]:
+        """Return start and end of those that are parts of the log."""
+        found = filter(None, map(_PART.fullmatch, self.names(*states)))
+        return [(Position(int(one[1])), Position(int(one[2]))) for one in found]
+
+    def write(self, state: Damage, names: Iterable[str]) -> None:
+        """Note a change. Accepted damage stays accepted when it is found again."""
+        for name in names:
+            known = self._states.get(name, Damage.OVER)
+            if known != state and (known, state) != (Damage.ACCEPTED, Damage.FOUND):
+                self._number += 1
+                self._store._put_empty(f"{self._folder}/{self._number:020d}-{state}-{name}")
+                self._states[name] = state
+
+
+def damage_name(first: int, end: int) -> str:
+    """Return the name of a part of the log in `DamageNotes`."""
+    return f"log-{first}-{end}"
 
 
 def _folder(cluster: str, kind: str) -> str:

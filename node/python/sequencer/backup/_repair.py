@@ -43,6 +43,8 @@ class Repair(NamedTuple):
     repaired: list[Span]
     missing: list[Span]
     """What the store still lacks, in order."""
+    damaged: list[Span]
+    """Parts that the store still lists, and that no source could replace."""
 
 
 def repair_log(
@@ -76,7 +78,7 @@ def repair_log(
     sources: list[ReadLog] = [*from_nodes, partial(_read_stores, others)] if others else from_nodes
     from_same_history: ReadLog = partial(_read_same_history, archive, others)
     oldest = None if extends else next(archive.parts_from(Position(0)), None)
-    repair = Repair([], [])
+    repair = Repair([], [], [])
 
     def fill(gap: Span) -> None:
         is_head = not extends and (oldest is None or gap.first < oldest.first)
@@ -93,6 +95,8 @@ def repair_log(
         on_checked(part.size())
         if not is_intact:
             if not any(_replace(archive, part, source) for source in sources):
+                if archive.lists(part):
+                    repair.damaged.append(Span(part.first, part.end))
                 continue
             repair.repaired.append(Span(part.first, part.end))
         if position < part.first:

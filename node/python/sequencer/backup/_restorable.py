@@ -14,7 +14,7 @@ point only if
 snapshot is not known here: a drill tests that.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -43,6 +43,7 @@ class StoredCluster:
     Args:
         cluster: UUID of the cluster.
         is_ignored: Returns whether the service or gateway group of this name need not be restorable.
+        damaged: Start and end of parts that count as gaps. It is for callers that do not read the log.
 
     Attributes:
         end: End of the newest stored part of the log.
@@ -58,11 +59,14 @@ class StoredCluster:
         cluster: str,
         *,
         is_ignored: Callable[[str], bool] = lambda _name: False,
+        damaged: Collection[tuple[Position, Position]] = (),
     ) -> None:
         self._stores = stores
         self._cluster = cluster
         self._readers = Readers(stores, cluster, is_ignored)
-        self._archives = [LogArchive(store, cluster=cluster, keeps_page=True) for store in stores]
+        self._archives = [
+            LogArchive(store, cluster=cluster, keeps_page=True, damaged=damaged) for store in stores
+        ]
         self._listed: dict[LogArchive, tuple[Position, Position]] = {}
         """For each store, the last stretch of log that was found to have no gap."""
         self.end = max((archive.end() for archive in self._archives), default=Position(0))

@@ -22,6 +22,7 @@ from sequencer.backup._snapshots import SnapshotStore, snapshot_stores
 from sequencer.backup._store_repair import repair_cluster
 from sequencer.backup._summary import Summary, summarize
 from sequencer.backup._verification import (
+    Findings,
     LogCheck,
     SnapshotCopy,
     Verification,
@@ -162,20 +163,35 @@ class BackupStores:
     ) -> Verification:
         """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
 
+        Damage is noted in its store, until a later verification passes.
+
         Args:
             service: Read only the snapshots of this service, and neither log nor keys.
-            ignored: Services and gateway groups that need not be restorable, and accepted gaps in FIX
-                messages, as an error has named them.
+            ignored: Services and gateway groups that need not be restorable, and accepted damage or gaps
+                in FIX messages, as an error has named them.
             on_snapshots: Called with the bytes of snapshots that were read, and with all their bytes.
             on_log: The same for each log.
             on_keys: The same for the search for the keys of each store.
         """
-        snapshots = verify_snapshots(self._folders(service, cluster), on_snapshots)
+        findings: dict[tuple[ObjectStore, str], Findings] = {}
+
+        def findings_of(store: ObjectStore, owner: str) -> Findings:
+            if (store, owner) not in findings:
+                findings[store, owner] = Findings(store, owner, ignored)
+            return findings[store, owner]
+
+        snapshots = verify_snapshots(self._folders(service, cluster), on_snapshots, findings_of)
         logs = [
             check
             for store in (self.stores if service is None else ())
-            for check in verify_logs(store, cluster, ignored, on_log)
+            for check in verify_logs(store, cluster, ignored, on_log, findings_of)
         ]
+        unnoted = []
+        for found in findings.values():
+            try:
+                found.write(is_whole=service is None)
+            except SequencerError as error:
+                unnoted.append(str(error))
         used = {one.store for one in snapshots} | {one.store for one in logs}
         empty = [url for store in self.stores if (url := str(store.location)) not in used]
         keys = [
@@ -184,7 +200,11 @@ class BackupStores:
             for key in needed_keys(store, cluster, on_keys)
         ]
         return Verification(
-            snapshots=tuple(snapshots), logs=tuple(logs), empty_stores=tuple(empty), keys=tuple(keys)
+            snapshots=tuple(snapshots),
+            logs=tuple(logs),
+            empty_stores=tuple(empty),
+            keys=tuple(keys),
+            unnoted=tuple(unnoted),
         )
 
     def repair(

@@ -6,7 +6,7 @@ from datetime import datetime
 import msgspec
 
 from sequencer.backup._log_archive import LogArchive
-from sequencer.backup._notes import CrashNote
+from sequencer.backup._notes import CrashNote, Damage, DamageNotes
 from sequencer.backup._origin import read_origin
 from sequencer.backup._replacement import replacement_of
 from sequencer.backup._restorable import StoredCluster
@@ -46,6 +46,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the archiver's last check of this store has ended with an unexpected error."""
     warning: str = ""
     """Why a named reader could not continue after a restore of `latest`; otherwise empty."""
+    damaged: tuple[str, ...] = ()
+    """Objects that the archiver or `verify` has found damaged, and that are neither repaired nor accepted."""
 
 
 def summarize(archive: LogArchive) -> Summary:
@@ -56,7 +58,10 @@ def summarize(archive: LogArchive) -> Summary:
         CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
         UnavailableError, NotAuthorizedError: The store does not answer.
     """
-    stored = StoredCluster([archive.store], archive.cluster)
+    notes = DamageNotes(archive.store, archive.cluster)
+    stored = StoredCluster(
+        [archive.store], archive.cluster, damaged=notes.parts(Damage.FOUND, Damage.ACCEPTED)
+    )
     window = stored.window()
     newest = window.ranges[-1] if window.ranges else None
     origin = read_origin(archive.store, archive.cluster)
@@ -82,4 +87,5 @@ def summarize(archive: LogArchive) -> Summary:
         mode=None if origin is None else origin.mode,
         replaced_by=replaced_by,
         has_check_crashed=CrashNote(archive.store, archive.cluster).read(),
+        damaged=notes.names(Damage.FOUND),
     )

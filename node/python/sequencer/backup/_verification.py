@@ -1,9 +1,12 @@
 """Reads everything that a store has, and reports what is damaged or cannot be restored.
 
 The archiver may merge and delete meanwhile. So an object that cannot be read counts only if it is still listed.
+
+Invariant: damage that a verification finds is noted in the store, where `doctor` and the archiver see it. A
+verification ends or accepts such a note only if the cluster has passed all its other checks in that store.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import takewhile
@@ -12,13 +15,14 @@ from typing import Final
 import msgspec
 
 from sequencer.backup._core_log import OnProgress
-from sequencer.backup._core_states import CoreStates, StoredState
+from sequencer.backup._core_states import CoreStates
 from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.backup._fix_messages import verify_fix_messages
 from sequencer.backup._keys import KeyUse, needed_start
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._log_parts import LogPart
-from sequencer.backup._notes import read_cut
+from sequencer.backup._manifests import short_hash
+from sequencer.backup._notes import Damage, DamageNotes, damage_name, read_cut
 from sequencer.backup._origin import line_of
 from sequencer.backup._points import LogPoint
 from sequencer.backup._replacement import replacement_of
@@ -31,6 +35,7 @@ from sequencer.types import Position
 
 _SHOWN_MAX: Final = 10
 """Errors that are reported for one log. A missing key makes every part fail."""
+_UNUSABLE: Final = (ConfigError, CorruptionError, StorageError, UnsupportedError)
 _FIX_GAP_ADVICE: Final = (
     " If a gateway still has that day, delete the files `stored-*` in its folder of the day, and restart it. Or "
     "copy the day from another store. If the messages are lost for good, pass --accept {}."
@@ -73,18 +78,55 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         empty_stores: URLs of the stores in which there was nothing to check.
         keys: The keys that the recovery window of each encrypted store needs.
+        unnoted: Why a store has not taken the notes about its damage, which `doctor` reads.
     """
 
     snapshots: tuple[SnapshotCopy, ...]
     logs: tuple[LogCheck, ...]
     empty_stores: tuple[str, ...]
     keys: tuple[KeyUse, ...] = ()
+    unnoted: tuple[str, ...] = ()
 
     @property
     def is_intact(self) -> bool:
         """Whether each store has a backup, and all checks have passed."""
         errors = [one.error for one in self.snapshots] + [one.error for one in self.logs]
-        return not self.empty_stores and not any(errors) and all(one.is_present for one in self.keys)
+        return (
+            not self.empty_stores
+            and not any([*errors, *self.unnoted])
+            and all(one.is_present for one in self.keys)
+        )
+
+
+class Findings:
+    """The damage that one verification finds in one cluster of one store.
+
+    Args:
+        accepted: Names of the objects that a person gives up.
+    """
+
+    def __init__(self, store: ObjectStore, cluster: str, accepted: Collection[str]) -> None:
+        self._notes = DamageNotes(store, cluster)
+        self._accepted = {*accepted, *self._notes.names(Damage.ACCEPTED)}
+        self._seen: list[str] = []
+        self.has_failed = False
+
+    def is_accepted(self, name: str) -> bool:
+        """Count an object as damaged, and return whether a person has given it up."""
+        self._seen.append(name)
+        return name in self._accepted
+
+    def write(self, *, is_whole: bool) -> None:
+        """Note the result in the store; `is_whole` says whether all objects of the cluster were read."""
+        notes = self._notes
+        if self.has_failed or not is_whole:
+            notes.write(Damage.FOUND, self._seen)
+        else:
+            notes.write(Damage.ACCEPTED, self._seen)
+            notes.write(Damage.OVER, sorted(set(notes.names(*Damage)).difference(self._seen)))
+
+
+type FindingsOf = Callable[[ObjectStore, str], Findings]
 
 
 def snapshot_copy(folder: SnapshotStore, found: StoredSnapshot | SequencerError) -> SnapshotCopy:
@@ -95,21 +137,26 @@ def snapshot_copy(folder: SnapshotStore, found: StoredSnapshot | SequencerError)
     return SnapshotCopy(store=store, snapshot=found)
 
 
-def verify_snapshots(folders: Sequence[SnapshotStore], on_progress: OnProgress) -> list[SnapshotCopy]:
-    """Read all snapshots in these folders, and compare them with their hashes."""
+def verify_snapshots(
+    folders: Sequence[SnapshotStore], on_progress: OnProgress, findings_of: FindingsOf
+) -> list[SnapshotCopy]:
+    """Read all snapshots in these folders, and compare them with their hashes. Accepted ones are left out."""
     listed = [(folder, at, found) for folder in folders for at, found in manifests_in(folder)]
     whole = sum(found.bytes for _, _, found in listed if isinstance(found, StoredSnapshot))
     copies, done = [], 0
     for folder, (position, _), found in listed:
-        copy = snapshot_copy(folder, found)
+        copy, findings = snapshot_copy(folder, found), findings_of(folder.store, folder.cluster)
+        failure = found if isinstance(found, SequencerError) else _failure(partial(folder.verify, found))
         if isinstance(found, StoredSnapshot):
-            errors = _Errors()
-            with errors.noting():
-                folder.verify(found)
-            copy = msgspec.structs.replace(copy, error=errors.joined())
             on_progress(done := done + found.bytes, whole)
-        if copy.error is None or folder.is_stored_at(position):
+        if failure is None:
             copies.append(copy)
+        elif folder.is_stored_at(position):
+            errors = _Errors(findings=findings)
+            errors.note(failure, f"snapshot-{folder.service}-{position}")
+            if errors.texts:
+                findings.has_failed = True
+                copies.append(msgspec.structs.replace(copy, error=errors.joined()))
     return copies
 
 
@@ -131,23 +178,33 @@ def manifests_in(
 
 
 def verify_logs(
-    store: ObjectStore, cluster: str | None, ignored: Collection[str], on_progress: OnProgress
+    store: ObjectStore,
+    cluster: str | None,
+    ignored: Collection[str],
+    on_progress: OnProgress,
+    findings_of: FindingsOf,
 ) -> list[LogCheck]:
     """Check the log of one cluster or of all, also of those that have nothing but snapshots in the store."""
     clusters = {one.cluster for one in log_archives(store)}
     clusters |= {one.cluster for one in snapshot_stores(store) if any(one.places())}
     return [
-        verify_log(LogArchive(store, cluster=one), ignored, on_progress)
+        verify_log(LogArchive(store, cluster=one), ignored, on_progress, findings=findings_of(store, one))
         for one in sorted(clusters)
         if cluster in {None, one}
     ]
 
 
 def verify_log(
-    archive: LogArchive, ignored: Collection[str], on_progress: OnProgress, *, reads_fix: bool = True
+    archive: LogArchive,
+    ignored: Collection[str],
+    on_progress: OnProgress,
+    *,
+    reads_fix: bool = True,
+    findings: Findings | None = None,
 ) -> LogCheck:
     """Make the checks of a restore of `latest`, and read all other parts, core states, exports and FIX messages."""
-    errors = _Errors()
+    findings = findings or Findings(archive.store, archive.cluster, ignored)
+    errors = _Errors(findings=findings)
     warning = None
     services: dict[int, str] = {}
     gaps: tuple[tuple[int, int], ...] = ()
@@ -166,34 +223,41 @@ def verify_log(
         for fault in verify_fix_messages(archive.store, archive.cluster) if reads_fix else ():
             if fault.gap and fault.gap in ignored:
                 warnings.texts.append(fault.text)
+            elif fault.gap:
+                errors.texts.append(fault.text + _FIX_GAP_ADVICE.format(fault.gap))
             else:
-                errors.texts.append(fault.text + (_FIX_GAP_ADVICE.format(fault.gap) if fault.gap else ""))
-    warning = " ".join(warnings.texts[:_SHOWN_MAX]) or None
+                errors.note(StorageError(fault.text), f"fix-{short_hash(fault.text.encode())[:12]}")
     states = CoreStates(archive.store, cluster=archive.cluster)
-    for state, failed in archive.store.read_ahead(states.oldest(start), partial(_load, states)):
-        if failed.texts and state in takewhile(state.__ge__, states.oldest(state.position)):
-            errors.extend(failed)
+    for state, failure in archive.store.read_ahead(
+        states.oldest(start), lambda one: (one, _failure(partial(states.load, one)))
+    ):
+        if failure is not None and state in takewhile(state.__ge__, states.oldest(state.position)):
+            errors.note(failure, f"state-{state.position}")
     finders = [BaseFinder(service) for service in services]
     first, last = next(archive.parts_from(start), None), archive.last_part()
     for part, frames in archive.store.read_ahead(
         archive.parts_from(start), partial(_read, archive), LogPart.size
     ):
+        if not isinstance(frames, bytes):
+            if archive.lists(part):
+                errors.note(frames, damage_name(part.first, part.end))
+            continue
         with errors.noting():
-            if not isinstance(frames, bytes):
-                # A part that is no longer listed was merged meanwhile.
-                if part == next((one for one, _ in archive.dated_parts(part.first) if one >= part), None):
-                    raise frames
-                continue
             for export in (one for finder in finders for one in finder.read(frames, part.first)):
                 if problem := export_problem([archive.store], archive.cluster, export, reads=True):
-                    errors.texts.append(
-                        f"{problem} Service {services[export.service]} needs it for a restore to an earlier point, "
-                        "and for a replay of that epoch. Copy it from another store if one has it."
+                    errors.note(
+                        StorageError(
+                            f"{problem} Service {services[export.service]} needs it for a restore to an earlier "
+                            "point, and for a replay of that epoch. Copy it from another store if one has it."
+                        ),
+                        f"export-{export.service}-{export.position}",
                     )
         if first is not None and last is not None:
             on_progress(min(part.end, last.end) - first.first, last.end - first.first)
     store = str(archive.store.location)
+    warning = " ".join([*warnings.texts, *errors.accepted][:_SHOWN_MAX]) or None
     if errors.texts:
+        findings.has_failed = True
         errors.texts[0] = f"The log of {archive.cluster} in {store}: {errors.texts[0]}"
     # fault: verify-reads-only-snapshots/2
     return LogCheck(cluster=archive.cluster, store=store, error=errors.joined(), warning=warning, gaps=gaps)
@@ -216,11 +280,12 @@ def _gaps(runs: Sequence[tuple[Position, Position]], position: Position) -> Iter
         position = max(position, end)
 
 
-def _load(states: CoreStates, state: StoredState) -> tuple[StoredState, _Errors]:
-    errors = _Errors()
-    with errors.noting():
-        states.load(state)
-    return state, errors
+def _failure(read: Callable[[], object]) -> SequencerError | None:
+    try:
+        read()
+    except _UNUSABLE as error:
+        return error
+    return None
 
 
 def _read(archive: LogArchive, part: LogPart) -> tuple[LogPart, bytes | SequencerError]:
@@ -233,8 +298,10 @@ def _read(archive: LogArchive, part: LogPart) -> tuple[LogPart, bytes | Sequence
 class _Errors:
     """Reasons why something that is stored cannot be used."""
 
-    def __init__(self, *texts: str) -> None:
+    def __init__(self, *texts: str, findings: Findings | None = None) -> None:
         self.texts = list(texts)
+        self.accepted: list[str] = []
+        self._findings = findings
         self._missing_keys: set[str] = set()
 
     @contextmanager
@@ -242,16 +309,22 @@ class _Errors:
         """Note the error of a block. A store that does not answer ends the verification."""
         try:
             yield
-        except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
-            # The keys are listed apart, so one object of each missing key is enough.
-            keys = {one.key_id for one in (error, error.__cause__) if isinstance(one, MissingKeyError)}
-            if not keys & self._missing_keys and str(error) not in self.texts[:_SHOWN_MAX]:
-                self.texts.append(str(error))
-            self._missing_keys |= keys
+        except _UNUSABLE as error:
+            self.note(error)
 
-    def extend(self, other: _Errors) -> None:
-        self.texts += other.texts
-        self._missing_keys |= other._missing_keys
+    def note(self, error: SequencerError, name: str = "") -> None:
+        """Note an error. If it shows damage, `name` is that of its object in `DamageNotes`."""
+        text = str(error)
+        # The keys are listed apart, so one object of each missing key is enough.
+        keys = {one.key_id for one in (error, error.__cause__) if isinstance(one, MissingKeyError)}
+        if name and self._findings and not keys and isinstance(error, (CorruptionError, StorageError)):
+            if self._findings.is_accepted(name):
+                self.accepted.append(f"The loss of {name} is accepted.")
+                return
+            text += f" [{name}]"
+        if not keys & self._missing_keys and text not in self.texts[:_SHOWN_MAX]:
+            self.texts.append(text)
+        self._missing_keys |= keys
 
     def joined(self) -> str | None:
         texts = self.texts

@@ -165,6 +165,7 @@ class Limits(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             le=2**62,
             description="Committed log to keep. The leader trims older parts that no retention hold covers. With "
             "0, it trims only what a backup has, and keeps a third of the room on its disk. "
+            "With a backup, each trim waits until the archiver has verified the stored copy. "
             "A registered service holds the log from its base or registration on, as far as "
             "no object store has it. `sequencer status` names the oldest hold, and `sequencer service delete` releases "
             "that of a service.",

@@ -141,6 +141,11 @@ class ObjectStore:
         self.key_notes.admit()
         return is_written
 
+    def _put_empty(self, name: str) -> None:
+        """Store an empty object without a key, so that the keys of this process cannot lock other writers out."""
+        with self._errors(f"{name} cannot be written to"):
+            self._provider.put(name, lambda: b"", may_replace=False)
+
     def upload(self, name: str, path: Path) -> None:
         """Store the content of a file under a name, and replace an object of that name.
 

@@ -303,6 +303,8 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     gateways: &mut self.gateways,
                     egress: &mut self.egress,
                     audit: &self.audit,
+                    limits: &self.config.limits,
+                    free_bytes: self.disk.0,
                     now,
                 };
                 match ingress::take_in(index, link, desk) {
@@ -434,11 +436,11 @@ impl<N: Listener, D: Disk> Hot<N, D> {
 
     /// Trims frames beyond the configured retention, unless something else still needs them.
     fn retain(&mut self, now: Now) {
-        let keep_bytes = super::retention::keep_bytes(&self.config.limits, self.replica.core(), self.disk.0);
-        if keep_bytes == 0 || !self.replica.core().admits() {
+        let (core, keep_bytes) = (self.replica.core(), self.config.limits.retain_bytes);
+        if keep_bytes == 0 || !core.admits() || super::retention::is_trimmed_by_archiver(core) {
             return;
         }
-        if let Some(floor) = self.replica.core().floor_to_keep(keep_bytes) {
+        if let Some(floor) = core.floor_to_keep(keep_bytes) {
             // If there is no room for the frame, the next housekeeping tries again.
             let _no_room = self.replica.request(&Request::Trim { floor }, now);
         }

@@ -19,6 +19,7 @@ use sequencer_wire::{Body, ExportPurpose, FrameKind, NamedRequest, Position, Rec
 use serde_json::json;
 
 use crate::node::audit::Audit;
+use crate::node::config::Limits;
 use crate::node::connections::{ClientLink, Link, Stage};
 use crate::node::egress::{self, Egress};
 use crate::node::gateway_reports::{self, GatewayReports};
@@ -54,6 +55,8 @@ pub(crate) struct LeaderRequests<'a, D: Disk> {
     pub(crate) gateways: &'a mut GatewayReports,
     pub(crate) egress: &'a mut Egress,
     pub(crate) audit: &'a Audit,
+    pub(crate) limits: &'a Limits,
+    pub(crate) free_bytes: u64,
     pub(crate) now: Now,
 }
 
@@ -175,7 +178,7 @@ pub(crate) fn take_in<D: Disk>(
             {
                 let (core, service) = (desk.replica.core(), command.source_id);
                 let found = match lookup::of(&command) {
-                    Some(asked) => lookup::answer(core, desk.queries, &asked, client.filter().is_none()),
+                    Some(asked) => lookup::answer(&desk, &asked, client.filter().is_none()),
                     None => {
                         service_view::whereabouts(core, service).ok_or(Refusal::UnknownService { service })
                     }

@@ -3,12 +3,13 @@
 //! Invariant: an answer describes only committed state. The leader reads at the end of its log, and sends the answer when that end is committed and a
 //! majority has confirmed that it still leads.
 
-use sequencer_core::{Core, Refusal};
+use sequencer_core::Refusal;
 use sequencer_protocol::Command;
+use sequencer_storage::Disk;
 use sequencer_wire::{FrameKind, Lookup, NamedRequest};
 use serde_json::{Value, json};
 
-use crate::node::queries::Queries;
+use crate::node::ingress::LeaderRequests;
 use crate::node::{reader_view, retention, starts};
 
 /// Returns the lookup in a command; `None` for any other command.
@@ -21,16 +22,16 @@ pub(crate) fn of<'a>(command: &Command<'a>) -> Option<Lookup<'a>> {
 }
 
 /// Returns the reply to a lookup, as of the end of the log. Each topic gives a JSON object; `docs/reference/client-protocol.md` lists them.
-pub(crate) fn answer(
-    core: &Core,
-    queries: &Queries,
+pub(crate) fn answer<D: Disk>(
+    desk: &LeaderRequests<'_, D>,
     lookup: &Lookup<'_>,
     reads_all: bool,
 ) -> Result<Value, Refusal> {
+    let (core, queries) = (desk.replica.core(), &*desk.queries);
     let (topic, key) = (lookup.topic.0, lookup.key.0);
     let mut found = match topic {
         "reader" => reader_view::facts(core, key)?,
-        "fence" => retention::fence(core),
+        "fence" => retention::fence(desk.limits, core, desk.free_bytes),
         "service" => {
             let id = key.parse().map_err(|_| Refusal::UnknownTopic)?;
             json!({"is_known": starts::name_of(core.ledger(), id).is_some()})

@@ -10,19 +10,41 @@ use crate::node::config::Limits;
 ///
 /// Without `retain_bytes`, that is a third of the room for the log, once stores have a copy. The rest is for the time in which a holder is away.
 pub(crate) fn keep_bytes(limits: &Limits, core: &Core, free_bytes: u64) -> u64 {
-    let (ledger, status) = (core.ledger(), core.status());
-    // Archivers of earlier releases also report log from which no cluster can be restored.
-    let is_stored = ledger.version() >= ClusterVersion::FENCE && !ledger.retention().stores.is_empty();
-    if limits.retain_bytes > 0 || !is_stored {
+    if limits.retain_bytes > 0 || !is_trimmed_by_archiver(core) {
         return limits.retain_bytes;
     }
+    let status = core.status();
     let all_bytes = free_bytes.saturating_add(status.end.position.0 - status.log_start.0);
     (all_bytes.saturating_sub(limits.reserve_bytes) / 3).max(1)
 }
 
+/// Whether the leader only names the trims that are due, and an archiver requests them. Archivers of earlier releases do not.
+///
+/// Invariant: no automatic trim removes log whose stored copy was not verified just before. A hold proves only that a store once had it.
+pub(crate) fn is_trimmed_by_archiver(core: &Core) -> bool {
+    core.ledger().version() >= ClusterVersion::FENCE && !core.ledger().retention().stores.is_empty()
+}
+
+/// Floor of the automatic trim that waits for an archiver.
+fn due_floor(limits: &Limits, core: &Core, free_bytes: u64) -> Option<Position> {
+    is_trimmed_by_archiver(core).then(|| core.floor_to_keep(keep_bytes(limits, core, free_bytes)))?
+}
+
+/// The oldest hold. If the archiver has missed a whole trim, the store that is furthest behind holds the log from the floor on.
+fn oldest_hold(limits: &Limits, core: &Core, free_bytes: u64) -> Option<(Position, Holder)> {
+    let retention = core.ledger().retention();
+    let two_trims = retention.floor.0.saturating_add(keep_bytes(limits, core, free_bytes) / 2);
+    if due_floor(limits, core, free_bytes).is_none_or(|due| due.0 <= two_trims) {
+        return core.oldest_hold();
+    }
+    let (index, _) = (0..).zip(&retention.stores).min_by_key(|(_, it)| it.end)?;
+    Some((retention.floor, Holder::Store(index)))
+}
+
 /// The trim floor, and the oldest hold.
 pub(crate) fn status(limits: &Limits, core: &Core, free_bytes: u64) -> Value {
-    let holder = core.oldest_hold().map(|(position, holder)| {
+    let hold = oldest_hold(limits, core, free_bytes);
+    let holder = hold.map(|(position, holder)| {
         let (kind, id) = match holder {
             Holder::Snapshot => ("snapshot", 0),
             Holder::Archive | Holder::Store(_) => ("archive", 0),
@@ -36,10 +58,10 @@ pub(crate) fn status(limits: &Limits, core: &Core, free_bytes: u64) -> Value {
         let name = match holder {
             Holder::Reader(group) => core.ledger().reader(group).map(|reader| &*reader.name),
             Holder::Service(id) => super::starts::name_of(core.ledger(), id),
-            Holder::Store(_) => holding_store(core),
+            Holder::Store(index) => Some(&*core.ledger().retention().stores[index as usize].store),
             _ => None,
         };
-        json!({"kind": kind, "id": id, "name": name, "position": position, "held_bytes": held_bytes(core)})
+        json!({"kind": kind, "id": id, "name": name, "position": position, "held_bytes": held_bytes(core, hold)})
     });
     let retention = core.ledger().retention();
     json!({
@@ -56,13 +78,14 @@ pub(crate) fn status(limits: &Limits, core: &Core, free_bytes: u64) -> Value {
     })
 }
 
-/// The fence, and what a program needs to lift it or to activate the cluster.
-pub(crate) fn fence(core: &Core) -> Value {
+/// The fence, what a program needs to lift it or to activate the cluster, and the log that waits for an archiver's trim.
+pub(crate) fn fence(limits: &Limits, core: &Core, free_bytes: u64) -> Value {
     let ledger = core.ledger();
     let retention = ledger.retention();
     json!({
         "fence": ledger.fence(),
         "stores": retention.stores,
+        "to_trim": due_floor(limits, core, free_bytes).map(|floor| (core.status().log_start, floor)),
         "now_ns": core.time_ns(),
         "is_closed": retention.is_replaced(),
         "is_copy": retention.pins.iter().any(|pin| PinId::read(pin.id) == PinId::GatewaysOff),
@@ -89,10 +112,10 @@ pub(crate) fn holding_store(core: &Core) -> Option<&str> {
     Some(&core.ledger().retention().stores[index as usize].store)
 }
 
-/// Size of the stored log behind the oldest hold, in bytes.
-fn held_bytes(core: &Core) -> u64 {
+/// Size of the stored log behind a hold, in bytes.
+fn held_bytes(core: &Core, hold: Option<(Position, Holder)>) -> u64 {
     let status = core.status();
-    let from = core.oldest_hold().map_or(status.commit, |(position, _)| position.max(status.log_start));
+    let from = hold.map_or(status.commit, |(position, _)| position.max(status.log_start));
     status.commit.0.saturating_sub(from.0)
 }
 
@@ -107,8 +130,9 @@ pub(crate) fn is_disk_filling(limits: &Limits, core: &Core, free_bytes: u64) -> 
 /// Bytes by which the log will grow until trims limit its size.
 pub(crate) fn may_grow_bytes(limits: &Limits, core: &Core, free_bytes: u64) -> u64 {
     let status = core.status();
+    let held_bytes = held_bytes(core, oldest_hold(limits, core, free_bytes));
     let limits = Limits { retain_bytes: keep_bytes(limits, core, free_bytes), ..*limits };
-    growth_bytes(&limits, status.end.position.0 - status.log_start.0, held_bytes(core))
+    growth_bytes(&limits, status.end.position.0 - status.log_start.0, held_bytes)
 }
 
 fn growth_bytes(limits: &Limits, stored_bytes: u64, held_bytes: u64) -> u64 {

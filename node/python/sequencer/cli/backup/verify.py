@@ -72,6 +72,9 @@ def _print_summaries(found: list[Summary]) -> None:
             print_text(f"  replaced by {one.replaced_by}")
         if one.has_check_crashed:
             print_text("  the archiver's last check of this store has crashed; its log has the error")
+        if one.damaged:
+            step = Step("{command} repairs them, or says what else to do", "backup verify", ("--repair",))
+            print_text(f"  damaged objects: {', '.join(one.damaged)}; {as_advice(step)}")
         if len(one.ranges) != 1 or one.end < one.log_end:
             print_text(
                 f"  stored log: {', '.join(f'{start} to {end}' for start, end in one.stored) or 'none'}"
@@ -129,7 +132,7 @@ def verify(
         typer.Option(
             "--accept",
             metavar="NAME",
-            help="FIX messages that are lost for good, as the error names them; may be repeated.",
+            help="Damaged object or FIX messages that are lost for good, as the error names them; may be repeated.",
         ),
     ] = None,
     output: ItemsOption = Output.TEXT,
@@ -137,7 +140,8 @@ def verify(
     """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
 
     It also names the gaps in the log, and the keys that each store needs. With NAME, only the snapshots of this service
-    are read. --cluster selects one of the stored clusters.
+    are read. --cluster selects one of the stored clusters. Damage is noted in the store, and fails `doctor` until this
+    command passes.
 
     Example: sequencer backup verify --store s3://backups/main
     """
@@ -210,9 +214,18 @@ def _repair(options: ConnectionOptions, stores: BackupStores, cluster: str | Non
 
 
 def _repair_advice(found: Verification, *, has_tried: bool) -> str:
-    if has_tried or not any([one.error for one in found.snapshots] + [one.error for one in found.logs]):
+    if not any([one.error for one in found.snapshots] + [one.error for one in found.logs]):
         return ""
-    return "Before you delete anything, try --repair, with a --store for each store."
+    if not has_tried:
+        return "Before you delete anything, try --repair, with a --store for each store."
+    return as_advice(
+        Step(
+            "If no copy of a damaged object exists, run {command} for each service, and then add --accept with the "
+            "name in brackets. A second store prevents such a loss.",
+            "service snapshot",
+            ("NAME",),
+        )
+    )
 
 
 def _print_checks(found: Verification) -> None:
@@ -272,6 +285,11 @@ def _failures(found: Verification, name: str | None, cluster: str | None) -> Pro
         what = "no backup" if name is None else f"no snapshot of {name}"
         whose = "" if cluster is None else f" of {cluster}"
         failures.append(Step(f"There is {what}{whose} in {', '.join(found.empty_stores)}."))
+    if found.unnoted:
+        text = " ".join(found.unnoted)
+        failures.append(
+            Step(f"The store has no note of this result. {text} Repeat this with the right to write.")
+        )
     first, *others = failures
     return Problem("backup_not_intact", first.purpose, {"cluster": cluster}, tuple(others))
 

@@ -103,6 +103,7 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
         is_restorable: Whether it lists all that a restore to the end of its log needs.
         lack: What a restore lacks, if that is known; or else what a named reader would lack after it.
         has_check_crashed: Whether the archiver's last check of it has ended with an unexpected error.
+        damaged: Objects that were found damaged, and are neither repaired nor accepted.
         replaced_by: Cluster that replaces this one, according to the store.
         waiting_since_s: Log time of the first frame that it lacks, in seconds since 1970; None if that is unknown.
         waiting_error: Why that frame could not be read from the nodes.
@@ -118,6 +119,7 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
     is_restorable: bool = True
     lack: _problems.Problem | None = None
     has_check_crashed: bool = False
+    damaged: tuple[str, ...] = ()
     replaced_by: str | None = None
     waiting_since_s: float | None = None
     waiting_error: str = ""

@@ -75,6 +75,26 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
                 options=seen.options,
             )
     else:
+        if store.damaged:
+            first, *others = store.damaged
+            yield advised(
+                Verdict.FAILED,
+                "store_damaged",
+                f"{where} has damaged objects: {listed(store.damaged)}.",
+                [Step("Run {command} with all stores.", "backup verify", ("--repair",))],
+                [
+                    Step(
+                        "If no copy is left, run {command} for each service.", "service snapshot", ("NAME",)
+                    ),
+                    Step(
+                        "Then give up the points that need these objects, with {command}.",
+                        "backup verify",
+                        ("--accept", first, *(word for name in others for word in ("--accept", name))),
+                    ),
+                    Step("A second store prevents such a loss."),
+                ],
+                options=seen.options,
+            )
         if store.has_check_crashed:
             yield advised(
                 Verdict.UNKNOWN,
