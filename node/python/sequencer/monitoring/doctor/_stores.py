@@ -76,7 +76,7 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
             )
     else:
         if store.damaged:
-            first, *others = store.damaged
+            oldest, *later = store.damaged
             yield advised(
                 Verdict.FAILED,
                 "store_damaged",
@@ -89,7 +89,7 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
                     Step(
                         "Then give up the points that need these objects, with {command}.",
                         "backup verify",
-                        ("--accept", first, *(word for name in others for word in ("--accept", name))),
+                        ("--accept", oldest, *(word for name in later for word in ("--accept", name))),
                     ),
                     Step("A second store prevents such a loss."),
                 ],
