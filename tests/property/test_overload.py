@@ -2,7 +2,6 @@
 
 import random
 from collections import Counter, deque
-from struct import pack
 
 import pytest
 from sequencer.client._overload import Backlog
@@ -45,7 +44,7 @@ class Stage:
         self.queue.append((self.end, session, caller, now_s))
         if backlog:
             backlog.add(self.end, caller)
-            backlog.place(self.end, pack("<Q", self.end))
+            backlog.place(self.end, self.end)
 
     def work(self, now_s):
         is_due = self.queue and self.queue[0][3] + self.latency_s <= now_s
@@ -65,19 +64,30 @@ class Stage:
 
 
 def stage_of(seed):
-    return Stage(seed, capacity=(20, 40, 300)[seed % 3])
+    return Stage(seed, capacity=(10, 20, 40, 300)[seed % 4])
+
+
+def check_a_heavy_caller(stage, sessions, light_rate):
+    *heavy, light = sessions
+    rates = {(one, "heavy"): 3 / len(heavy) for one in heavy} | {(light, "light"): light_rate}
+    results = stage.run(60, rates)
+    assert results["heavy", "answered"] + results["light", "answered"] >= 0.9 * 60 * stage.capacity
+    assert results["light", "answered"] > 0 == results["light", "shed"] + results["light", "late"]
+    stage.run(TIMEOUT_S / 2, {})
+    assert not stage.queue
+
+
+@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("sessions", ["aa", "ab"])
+def test_a_heavy_caller_costs_neither_the_capacity_nor_a_light_caller(seed, sessions):
+    stage = stage_of(seed)
+    check_a_heavy_caller(stage, sessions, 1 / stage.capacity)
 
 
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.parametrize("sessions", ["aa", "ab", "abcd", "abca"])
-def test_a_heavy_caller_costs_neither_the_capacity_nor_a_light_caller(seed, sessions):
-    stage, (*heavy, light) = stage_of(seed), sessions
-    rates = {(one, "heavy"): 3 / len(heavy) for one in heavy} | {(light, "light"): 0.02}
-    results = stage.run(60, rates)
-    assert results["heavy", "answered"] + results["light", "answered"] >= 0.9 * 60 * stage.capacity
-    assert results["light", "shed"] + results["light", "late"] <= 0.01 * results["light", "answered"]
-    stage.run(TIMEOUT_S / 2 if len(heavy) == 1 else TIMEOUT_S, {})
-    assert not stage.queue
+@pytest.mark.parametrize("sessions", ["abcd", "abca"])
+def test_nor_does_a_heavy_caller_at_three_gateways(seed, sessions):
+    check_a_heavy_caller(Stage(seed, capacity=(20, 40, 300)[seed % 3]), sessions, 0.02)
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -105,3 +115,21 @@ def test_calls_that_have_timed_out_still_count(seed):
     stage.run(4 * TIMEOUT_S, rates)
     results = stage.run(TIMEOUT_S, rates)
     assert results["", "answered"] >= 0.9 * TIMEOUT_S * stage.capacity
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_long_pause_at_half_of_the_capacity_sheds_nothing(seed):
+    stage, rates = stage_of(seed), {("a", ""): 0.5}
+    results = stage.run(5, rates) + stage.run(0.7 * TIMEOUT_S, rates, is_paused=True) + stage.run(20, rates)
+    assert set(results) == {("", "answered")}
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+def test_a_service_that_reports_late_sheds_only_if_calls_wait_for_it(is_answered):
+    backlog, numbers = Backlog(), range(1, 201)
+    for number in numbers:
+        backlog.add(number, "", number)
+        if is_answered:
+            backlog.answer(number)
+        backlog.look(number - 50, 0, number / 5)
+    assert (backlog.excess_wait_s("", TIMEOUT_S) == 0) is is_answered

@@ -62,3 +62,17 @@ def test_code_is_unchanged_only_beside_a_declaration_of_the_active_version():
     assert is_unchanged(bank, catalogue(bank))
     assert not is_unchanged(bank, catalogue(bank, unknown=("service bank",)))
     assert not is_unchanged(service("bank", emits=[CASH]), catalogue(bank))
+
+
+def test_the_partners_of_a_service_lie_on_a_way_that_leads_back_to_it():
+    ask, check, call, result, done = (classes(schema)[0] for schema in range(1, 6))
+    cards, door = service("cards", reads=[call], emits=[result]), service("door", reads=[done], emits=[ask])
+    parts = (
+        service("desk", reads=[ask, result], emits=[check, done]),
+        service("risk", reads=[check], emits=[call]),
+        service("audit", reads=[check]),
+        Part("reader", "cards", cards.entries),
+        Part("gateway", "door", door.entries),
+    )
+    found = Catalogue(parts, services={7: "desk", 8: "risk", 9: "audit", 10: "announced"})
+    assert found.partners() == {7: {8: "risk"}, 8: {7: "desk"}, 9: {}, 10: {}}

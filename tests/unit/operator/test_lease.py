@@ -6,23 +6,9 @@ import random
 
 import pytest
 from sequencer_operator.kube import Conflict, KubeError, Lease
+from support.virtual_loop import VirtualLoop
 
 DURATION_S, LOOK_S = 5.0, 0.1
-
-
-class VirtualLoop(asyncio.BaseEventLoop):
-    def __init__(self):
-        super().__init__()
-        self._selector, self._now_s = self, 0.0
-
-    def time(self):
-        return self._now_s
-
-    def select(self, timeout_s):
-        self._now_s += timeout_s
-
-    def _process_events(self, _events):
-        pass
 
 
 class Link:

@@ -106,16 +106,16 @@ def test_what_came_too_late_is_dropped_and_makes_room() -> None:
     queries, kernel, native = make(200)
     for query_id in range(WAITING_MAX):
         ask(queries, query_id, 300)
-    ask(queries, 1000, 100)
-    assert native.said == [(1000, "replica_busy")]
+    ask(queries, 5000, 100)
+    assert native.said == [(5000, "replica_busy")]
     queries.turn(0.9, Mode.RUNNING)
     assert len(queries) == WAITING_MAX
     queries.turn(1.0, Mode.RUNNING)
     assert len(queries) == 0
-    ask(queries, 1001, 300, now_s=1.0)
+    ask(queries, 5001, 300, now_s=1.0)
     kernel.position = 400
     queries.turn(2.0, Mode.RUNNING)
-    assert native.said == [(1000, "replica_busy")]
+    assert native.said == [(5000, "replica_busy")]
     assert queries.outcomes["late"] == 1
 
 

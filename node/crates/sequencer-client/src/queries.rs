@@ -17,7 +17,7 @@ use crate::session::next_tag;
 /// Largest number of unanswered queries.
 pub(crate) const QUERIES_MAX: usize = 1024;
 /// Largest number of queries at the leader, which accepts twice as many from one connection.
-const SENT_MAX: usize = 32;
+const SENT_MAX: usize = 128;
 /// Delay after a temporary refusal; it doubles with each consecutive one.
 const RETRY_NS_MIN: u64 = 10_000_000;
 const RETRY_NS_MAX: u64 = 320_000_000;

@@ -124,6 +124,33 @@ class Catalogue(Struct, frozen=True):
         """Return whether a schema belongs to a part, or to nobody. Gateways and readers send as clients."""
         return self.owner_name(schema) in (None, str(part) if part.kind == "service" else "clients")
 
+    def partners(self) -> dict[int, dict[int, str]]:
+        """Return for each service the names of those others that get its outputs, and whose outputs lead back to it.
+
+        Both ways may pass further services and readers. All keys are ids of services.
+        """
+        parts = [part for part in self.parts if part.kind != "gateway"]
+        handled = {str(part): {one.schema for one in part.current(Use.HANDLES)} for part in parts}
+        reached: dict[str, set[str]] = {}
+        for part in parts:
+            sent = {one.schema for one in part.current(WRITES) if self.is_writer(part, one)}
+            reached[str(part)] = {name for name, schemas in handled.items() if schemas & sent}
+        for middle, further in reached.items():
+            for ends in reached.values():
+                if middle in ends:
+                    ends |= further
+        ends_of = {one: reached.get(f"service {name}", set()) for one, name in self.services.items()}
+        return {
+            own: {
+                other: name
+                for other, name in self.services.items()
+                if other != own
+                and f"service {name}" in ends_of[own]
+                and f"service {own_name}" in ends_of[other]
+            }
+            for own, own_name in self.services.items()
+        }
+
     def forms(self) -> dict[int, dict[int, list[Form]]]:
         """Return the known forms by schema and version. Those of writers come first, and then those of newer code."""
         entries = [(part, entry) for part in self.parts for entry in part.entries]

@@ -11,6 +11,7 @@ the result only if the call ends anyway, and the chain has not got past that inp
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache
+from struct import iter_unpack
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
@@ -296,6 +297,7 @@ class Calls:
     Attributes:
         waiting: By the number of the message.
         backlogs: By the ids of the services that are behind.
+        partners: For each route that has had a late reply, the other services for which that may wait, by their ids.
     """
 
     def __init__(
@@ -309,26 +311,42 @@ class Calls:
         """For each call, the newest input about which another service of its chain has sent a notice, and the error."""
         self.waiting: dict[int, Waiter] = {}
         self.backlogs: dict[int, Backlog] = {}
+        self.partners: dict[Route, dict[int, str]] = {}
 
     def backlog_of(self, service: int) -> Backlog:
         """Return the backlog of a service. A new one begins with the waiting calls."""
         if (backlog := self.backlogs.get(service)) is None:
             backlog = self.backlogs[service] = Backlog()
             for number, (_, route, _, _, caller) in self.waiting.items():
-                if route.service_id == service:
+                if service in route.names:
                     backlog.add(number, caller, self.front(number))
         return backlog
 
+    def place(self, first: int, positions: bytes) -> None:
+        """Note the positions of acknowledged messages, of eight bytes each."""
+        for backlog in self.backlogs.values():
+            for number, (position,) in enumerate(iter_unpack("<Q", positions), first):
+                backlog.place(number, position)
+
+    def note_answer(self, number: int) -> None:
+        """Note that a message has its answer, although some of its services may not have reached it."""
+        for backlog in self.backlogs.values():
+            backlog.answer(number)
+
     def shed(self, route: Route, caller: str, timeout_s: float | None) -> None:
-        """Refuse a new call that its service would answer too late.
+        """Refuse a new call that one of its services would reach too late.
 
         Raises:
             NoAnswerError: It is shed.
         """
-        backlog = None if route.is_query else self.backlogs.get(route.service_id)
-        if backlog and timeout_s and (wait_s := backlog.excess_wait_s(caller, timeout_s)):
-            problem = problems.overloaded(route.service, route.kind.__qualname__, wait_s)
-            raise problem.error(NoAnswerError, position=None, kind=problem.code, facts=problem.facts)
+        if route.is_query or not timeout_s:
+            return
+        for service, name in (*route.names.items(), *self.partners.get(route, {}).items()):
+            if (backlog := self.backlogs.get(service)) and (
+                wait_s := backlog.excess_wait_s(caller, timeout_s)
+            ):
+                problem = problems.overloaded(name, route.kind.__qualname__, wait_s)
+                raise problem.error(NoAnswerError, position=None, kind=problem.code, facts=problem.facts)
 
     def cancel(self, number: int) -> Position | None:
         """Stop waiting for an answer. Return the position of the message, if the call was waiting and knew it."""
@@ -365,6 +383,8 @@ class Calls:
                 future.set_exception(error)
             else:
                 future.set_result(result)
+            if self.backlogs:
+                self.note_answer(answer[0])
             if answer[5]:
                 del waiting[answer[0]]
             else:
@@ -385,9 +405,8 @@ class Calls:
         if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():
             return
         future, route, where, timeout_s, caller = waiter
-        if reason == "timed_out" and route.service_id not in self.backlogs:
-            # Its timeout is shorter than the time between two looks.
-            self.backlog_of(route.service_id).add(number, caller, position)
+        if reason == "timed_out":
+            self._count_late(number, route, caller, position)
         if where is not None and where.refused and reason in ("timed_out", "passed"):
             how = f"The last output for the message at {position} has schema {last_schema}."
             if reason == "timed_out":
@@ -407,7 +426,9 @@ class Calls:
         """Handle the event `chain_ended`."""
         if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():
             return
-        future, route, where, timeout_s, _ = waiter
+        future, route, where, timeout_s, caller = waiter
+        if reason == "timed_out":
+            self._count_late(number, route, caller, position)
         cause, notice = self._notices.get(future, (position, None))
         # Until the called service has passed the message, it may still answer, whatever others say about it.
         is_stuck = (newest is None or newest[3] < cause) and (cause != position or not behind & 1)
@@ -418,6 +439,11 @@ class Calls:
             future.set_exception(route.refused(where, position, f"The chain from {position} {how}."))
         else:
             future.set_exception(route.chain_ended(reason, timeout_s, position, newest, behind))
+
+    def _count_late(self, number: int, route: Route, caller: str, position: Position | None) -> None:
+        """Count a call whose timeout is shorter than the time between two looks."""
+        for service in route.names.keys() - self.backlogs.keys():
+            self.backlog_of(service).add(number, caller, position)
 
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
         """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""

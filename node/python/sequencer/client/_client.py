@@ -90,7 +90,9 @@ class Client:
         self._querying: Querying | None = None
         self._classes = ClassCheck()
         self._lookups: Facts | None = None
-        self._late_replies = LateReplies(lambda at: self._follow(at, at="leader", is_partial=True))
+        self._late_replies = LateReplies(
+            lambda at: self._follow(at, at="leader", is_partial=True), self._facts
+        )
         self._native()
 
     @classmethod

@@ -143,6 +143,16 @@ class Facts:
         """Return one entry of the ledger; see `read_found`."""
         return read_found(await self.command(lookup_request(topic, key)))
 
+    async def catalogue_pages(self) -> list[dict[str, Any]]:
+        """Return the leader's answers with the whole catalogue; none from a release without one."""
+        pages: list[dict[str, Any]] = []
+        while not pages or pages[-1]["next"] is not None:
+            page = await self.lookup("catalogue", str(pages[-1]["next"] if pages else 0))
+            if page is None:
+                return []
+            pages.append(page)
+        return pages
+
     async def reader(self, name: str) -> ReaderFacts:
         """Return the facts about a reader.
 

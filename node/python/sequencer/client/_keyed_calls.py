@@ -65,12 +65,16 @@ async def await_reply(
     if why := describe_unfit_payload(message, payload := route.encode(message)):
         # The service would send only a notice, which cannot speak for an earlier attempt.
         raise RejectedError(f"{type(message).__qualname__} was not sent: {why}.", kind="invalid_message")
-    found = await session._exchange(route, payload, None, timeout_s, getattr(message, route.request).caller)
+    state, caller = session._standing, getattr(message, route.request).caller
+    found = await session._exchange(route, payload, None, timeout_s, caller)
     reply, position = cast("tuple[Reply, Position]", found)
     if reply.state == "in_progress" and session._late_replies is not None:
+        state.calls.partners[route] = partners = session._late_replies.partners(route.service_id)
+        state.count_unanswered(partners, caller, position)
         try:
             async with asyncio.timeout_at(None if timeout_s is None else began_s + timeout_s):
-                reply = await session._late_replies.wait(next(iter(route.names)), reply, position)
+                reply = await session._late_replies.wait(route.service_id, reply, position)
+            state.calls.note_answer(-position)
         except TimeoutError:
             pass
         except SequencerError as error:
@@ -88,7 +92,7 @@ async def publish_unless_behind(
     """
     route, state = _route_of(service, type(message)), session._standing
     state.calls.shed(route, caller, timeout_s)
-    state.count_unanswered(route, caller, await session.publish(message))
+    state.count_unanswered(route.names, caller, await session.publish(message))
 
 
 async def call_once(

@@ -9,6 +9,7 @@ lets the subscription begin again.
 
 import asyncio
 import contextlib
+import math
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Callable
 from typing import TYPE_CHECKING, Final
@@ -16,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from sequencer._native import decode_inputs
 from sequencer._records._bodies import NO_SERVICE
 from sequencer.client._batch import Batch
+from sequencer.client._facts import Facts
 from sequencer.errors import SequencerError, SessionClosedError
 from sequencer.types import FrameKind, Position
 
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from sequencer.state_machine.notices import Reply
 
 _SEEN_MAX: Final = 4096
+_PARTNERS_EVERY_S: Final = 30.0
 _LINGER_S: Final = 5.0
 """Time without a waiting call after which the subscription ends."""
 
@@ -34,14 +37,35 @@ class LateReplies:
 
     Args:
         follow: Reads the log from a position on.
+        facts: Returns the client's connection for lookups.
     """
 
-    def __init__(self, follow: Callable[[Position], AsyncGenerator[Batch]]) -> None:
-        self._follow = follow
+    def __init__(
+        self, follow: Callable[[Position], AsyncGenerator[Batch]], facts: Callable[[], Facts]
+    ) -> None:
+        self._follow, self._facts = follow, facts
+        self._partners: dict[int, dict[int, str]] = {}
+        self._asking: asyncio.Task[None] | None = None
+        self._asked_s = -math.inf
         self._reading: asyncio.Task[None] | None = None
         self._first = 0
         self._seen: OrderedDict[_Key, tuple[int, Reply]] = OrderedDict()
         self._waiting: dict[_Key, dict[asyncio.Future[Reply], Position]] = {}
+
+    def partners(self, service: int) -> dict[int, str]:
+        """Return the services for which a late reply may wait, as far as they are known; see `Catalogue.partners`."""
+        now_s = asyncio.get_running_loop().time()
+        if now_s >= self._asked_s + _PARTNERS_EVERY_S and (self._asking is None or self._asking.done()):
+            self._asked_s, self._asking = now_s, asyncio.create_task(self._ask_for_partners())
+        return self._partners.get(service, {})
+
+    async def _ask_for_partners(self) -> None:
+        # Import the catalogue only here, because it loads slowly.
+        from sequencer.catalogue.values import read_pages
+
+        # An identity that may not read the whole log may not read the catalogue either.
+        with contextlib.suppress(SequencerError):
+            self._partners = read_pages(await self._facts().catalogue_pages()).partners()
 
     async def wait(self, service: int, pending: Reply, position: Position) -> Reply:
         """Return the reply that ends a request, which was in progress at a position.
@@ -69,8 +93,8 @@ class LateReplies:
 
     def close(self) -> None:
         """End the subscription. Waiting callers get a `SessionClosedError`."""
-        if self._reading is not None:
-            self._reading.cancel()
+        for task in filter(None, (self._reading, self._asking)):
+            task.cancel()
         self._fail(SessionClosedError("The client is closed."))
 
     async def _read(self, position: Position) -> None:

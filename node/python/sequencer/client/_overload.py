@@ -1,4 +1,4 @@
-"""Sheds a call before it enters the log, if its service is too far behind to answer in time.
+"""Sheds a call before it enters the log, if a service that it needs is too far behind to answer in time.
 
 1. A session follows a service from the first call that is slow, until the service has caught up. Until then, calls cost
    nothing here.
@@ -8,24 +8,29 @@
 4. A call is shed if that wait exceeds a share of its timeout. The share falls with the messages of its caller.
 
 Invariant: a pause alone sheds nothing. The rate needs several steps of progress, and leaves out the longest one.
-Once a call was shed, the rate is known to be the capacity, and all steps count.
+While the service catches up afterwards, each caller counts as light. Once a call was shed, the rate is known to be the
+capacity, and all steps count.
+Invariant: a service that no call has waited for sheds nothing, however late it reports its progress.
 """
 
 from collections import Counter, deque
 from dataclasses import dataclass
-from struct import iter_unpack
-from typing import Final
+from typing import Final, NamedTuple
 
-_HEAVY_SHARE: Final = 0.3
+LOOK_EVERY_S: Final = 0.2
+
+_HEAVY_SHARE: Final = 0.2
 """Share of its timeout that a caller with very many messages may have to wait."""
 _LIGHT_SHARE: Final = 0.8
 """The same for a caller without any."""
-_HALFWAY: Final = 12
+_HALFWAY: Final = 14
 """With this many messages, a caller's share lies halfway between both."""
 _LATE_SHARE: Final = 0.1
 """Nothing is shed until a message has waited this long: a service without a queue shows less than its capacity."""
-_TRUSTED: Final = 60
+_TRUSTED: Final = 32
 """Few messages give a rough rate. So many may raise the expected wait to twice the measured one."""
+_CATCHING_UP: Final = 0.8
+"""A service catches up if it gets fewer new messages than this for each one that it takes."""
 _STEPS_MIN: Final = 4
 _STEPS_MAX: Final = 32
 _PAUSE_STEPS: Final = 5
@@ -40,6 +45,49 @@ class _Message:
     position: int | None
     seen_s: float | None = None
     """The first look that found it in the log, in front of its service."""
+    is_answered: bool = False
+
+
+class _Step(NamedTuple):
+    seconds: float
+    taken: int
+    added: int
+
+
+class _Pace:
+    """The rate at which a service takes messages. A *step* ends at each look that finds progress.
+
+    Attributes:
+        rate: Messages per second; 0 while it is unknown.
+        stepped_s: End of the last step.
+        added: Number of new messages since then.
+        is_capacity: Whether the service is known to have more work than it can do.
+        is_catching_up: Whether it works off a backlog, although nothing was shed.
+    """
+
+    def __init__(self, now_s: float) -> None:
+        self._steps: deque[_Step] = deque(maxlen=_STEPS_MAX)
+        self.rate, self.stepped_s, self.added = 0.0, now_s, 0
+        self.is_capacity = self.is_catching_up = False
+
+    def note(self, taken: int, now_s: float) -> None:
+        steps, step_s = self._steps, now_s - self.stepped_s
+        if not self.is_capacity and step_s * len(steps) > _PAUSE_STEPS * sum(one.seconds for one in steps):
+            # The steps before a pause may show only how fast the calls came.
+            steps.clear()
+            self.rate = 0.0
+        if taken:
+            steps.append(_Step(step_s, taken, self.added))
+            self.stepped_s, self.added = now_s, 0
+            if len(steps) >= _STEPS_MIN:
+                self._estimate(sorted(steps))
+
+    def _estimate(self, steps: list[_Step]) -> None:
+        counted = steps if self.is_capacity else steps[:-1]
+        self.rate = sum(one.taken for one in counted) / sum(one.seconds for one in counted)
+        usual = [one for one in steps if one.seconds <= 2 * steps[len(steps) // 2].seconds]
+        has_room = sum(one.added for one in usual) < _CATCHING_UP * sum(one.taken for one in usual)
+        self.is_catching_up = has_room and not self.is_capacity
 
 
 class Backlog:
@@ -48,27 +96,31 @@ class Backlog:
     def __init__(self) -> None:
         self._messages: dict[int, _Message] = {}
         self._callers: Counter[str] = Counter()
-        self._steps: deque[tuple[float, int]] = deque(maxlen=_STEPS_MAX)
-        self._stepped_s: float | None = None
-        self._rate = self._waited_s = 0.0
-        self._has_shed = False
+        self._pace: _Pace | None = None
+        self._waited_s = 0.0
 
     @property
     def may_shed(self) -> bool:
         """Whether the service has been behind for so long that its rate is known."""
-        return self._rate > 0
+        return self._pace is not None and self._pace.rate > 0
 
     def add(self, number: int, caller: str, position: int | None = None) -> None:
         """Count a message, by its number in the session."""
         if len(self._messages) < _MESSAGES_MAX:
             self._messages[number] = _Message(caller, position)
             self._callers[caller] += 1
+        if self._pace is not None:
+            self._pace.added += 1
 
-    def place(self, first: int, positions: bytes) -> None:
-        """Note the positions of acknowledged messages, of eight bytes each."""
-        for number, (position,) in enumerate(iter_unpack("<Q", positions), first):
-            if (message := self._messages.get(number)) is not None:
-                message.position = position
+    def place(self, number: int, position: int) -> None:
+        """Note the position of a message."""
+        if (message := self._messages.get(number)) is not None:
+            message.position = position
+
+    def answer(self, number: int) -> None:
+        """Note that a call has its answer. Its chain may have ended in front of this service."""
+        if (message := self._messages.get(number)) is not None:
+            message.is_answered = True
 
     def look(self, reached: int, settled: int, now_s: float) -> bool:
         """Forget what the service has reached, and what was refused. Return whether the service is still behind.
@@ -76,39 +128,40 @@ class Backlog:
         Args:
             settled: The leader has acknowledged or refused all messages below this number.
         """
-        messages, taken, oldest_s, newest_s = self._messages, 0, now_s, self._stepped_s or now_s
-        for number, message in list(messages.items()):
-            if message.position is None and number >= settled:
-                continue
-            if message.position is None or message.position <= reached:
-                taken += message.position is not None
-                self._callers[messages.pop(number).caller] -= 1
-            else:
+        taken, seen_s = self._settle(reached, settled, now_s)
+        self._waited_s = now_s - min(seen_s, default=now_s)
+        if self._pace is None:
+            self._pace = _Pace(now_s)
+            return bool(self._messages)
+        self._pace.note(taken, now_s)
+        if not self._messages or (taken and not self._waited_s):
+            self._pace = None
+            return False
+        return now_s < max([self._pace.stepped_s, *seen_s]) + _STALE_S
+
+    def _settle(self, reached: int, settled: int, now_s: float) -> tuple[int, list[float]]:
+        """Return the number of messages that the service has taken, and since when the unanswered ones wait."""
+        taken, seen_s = 0, []
+        for number, message in list(self._messages.items()):
+            if message.position is not None and message.position > reached:
                 message.seen_s = message.seen_s or now_s
-                oldest_s, newest_s = min(oldest_s, message.seen_s), max(newest_s, message.seen_s)
-        self._callers, self._waited_s = +self._callers, now_s - oldest_s
-        is_first, began_s = self._stepped_s is None, self._stepped_s or now_s
-        if taken or is_first:
-            self._stepped_s = now_s
-        usual_s = sum(seconds for seconds, _ in self._steps) / max(len(self._steps), 1)
-        if not self._has_shed and self._steps and now_s - began_s > _PAUSE_STEPS * usual_s:
-            # The steps before a pause may show only how fast the calls came.
-            self._steps.clear()
-            self._rate = 0.0
-        if taken and not is_first:
-            self._steps.append((now_s - began_s, taken))
-            if len(self._steps) >= _STEPS_MIN:
-                steps = self._steps if self._has_shed else sorted(self._steps)[:-1]
-                self._rate = sum(count for _, count in steps) / sum(seconds for seconds, _ in steps)
-        return bool(messages) and (not taken or is_first or oldest_s < now_s) and now_s < newest_s + _STALE_S
+                if not message.is_answered:
+                    seen_s.append(message.seen_s)
+            elif message.position is not None or number < settled:
+                taken += message.position is not None
+                self._callers[self._messages.pop(number).caller] -= 1
+        self._callers = +self._callers
+        return taken, seen_s
 
     def excess_wait_s(self, caller: str, timeout_s: float) -> float:
         """Return the expected wait of a new call if it must be shed; otherwise 0."""
-        if not self._rate or self._waited_s < _LATE_SHARE * timeout_s:
+        pace, count = self._pace, len(self._messages)
+        if pace is None or not pace.rate or self._waited_s < _LATE_SHARE * timeout_s:
             return 0.0
-        share = _HEAVY_SHARE + (_LIGHT_SHARE - _HEAVY_SHARE) * _HALFWAY / (_HALFWAY + self._callers[caller])
-        wait_s = min(len(self._messages) / self._rate, self._waited_s * (1 + len(self._messages) / _TRUSTED))
+        own = 0 if pace.is_catching_up else self._callers[caller]
+        share = _HEAVY_SHARE + (_LIGHT_SHARE - _HEAVY_SHARE) * _HALFWAY / (_HALFWAY + own)
+        wait_s = min(count / pace.rate, self._waited_s * (1 + (count / _TRUSTED) ** 2))
         if wait_s <= share * timeout_s:
             return 0.0
-        self._has_shed = True
+        pace.is_capacity = True
         return wait_s

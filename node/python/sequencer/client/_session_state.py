@@ -4,7 +4,7 @@
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from sequencer._native import Client as NativeClient
@@ -201,15 +201,17 @@ class SessionState:
         future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
         self.calls.waiting[number] = future, route, where, timeout_s, caller
         self.pending.expect_call(number)
-        if self.calls.backlogs and (backlog := self.calls.backlogs.get(route.service_id)):
-            backlog.add(number, caller)
+        if self.calls.backlogs:
+            for service in route.names.keys() & self.calls.backlogs.keys():
+                self.calls.backlogs[service].add(number, caller)
         if self._watching is None or self._watching.done():
             self._watch()
         return future
 
-    def count_unanswered(self, route: Route, caller: str, position: Position) -> None:
-        """Count a published message like a call, although nobody waits for its answer."""
-        self.calls.backlog_of(route.service_id).add(-position, caller, position)
+    def count_unanswered(self, services: Iterable[int], caller: str, position: Position) -> None:
+        """Count a message for these services, under the number `-position`, although no call waits for it."""
+        for service in services:
+            self.calls.backlog_of(service).add(-position, caller, position)
         if self._end is None and (self._watching is None or self._watching.done()):
             self._watch()
 
@@ -299,8 +301,8 @@ class SessionState:
     def _on_event(self, event: NativeEvent) -> None:
         match event:
             case ("admitted", first, _, positions):
-                for backlog in self.calls.backlogs.values():
-                    backlog.place(first, positions)
+                if self.calls.backlogs:
+                    self.calls.place(first, positions)
                 self.pending.acknowledge(positions)
             case ("calls_answered", answers):
                 # fault: only-the-last-calls-survive-a-reconnect/1

@@ -3,7 +3,7 @@
 1. While a session has calls, one task looks at them five times per second. Calls that end sooner cost nothing.
 2. For those that were waiting at the last look, it asks the leader about their services.
 3. A call is *blocked* if one of its services has halted at or in front of its message, or the end of its chain.
-4. `_overload.py` takes the progress of the called services.
+4. `_overload.py` takes the progress of all these services.
 
 Invariant: a call ends only if two consecutive looks find it blocked at the same place. A new leader may hear of a
 halted replica before it hears of a healthy one, and other services may still continue a chain.
@@ -16,11 +16,11 @@ from typing import Any, Final
 import msgspec
 
 from sequencer.client._calls import Calls
+from sequencer.client._overload import LOOK_EVERY_S
 from sequencer.client._pending_acks import Pending
 from sequencer.client.halts import halt_request, read_halt
 from sequencer.types import Position
 
-_LOOK_EVERY_S: Final = 0.2
 _AFTER_REFUSAL_S: Final = 10.0
 """Pause after a leader of an earlier release has refused the lookup."""
 
@@ -38,13 +38,11 @@ async def watch_calls(calls: Calls, pending: Pending, command: Command) -> None:
     blocks: dict[int, _Block] = {}
     while calls.waiting or calls.backlogs:
         newest = next(reversed(calls.waiting), 0)
-        await asyncio.sleep(_LOOK_EVERY_S)
+        await asyncio.sleep(LOOK_EVERY_S)
         slow = {number: waiter[1] for number, waiter in calls.waiting.items() if number <= newest}
-        routes = set(slow.values())
-        for route in routes:
-            calls.backlog_of(route.service_id)
-        services = {service for route in routes for service in route.names}
-        replies = await _ask(services | calls.backlogs.keys(), command)
+        for service in {service for route in set(slow.values()) for service in route.names}:
+            calls.backlog_of(service)
+        replies = await _ask(set(calls.backlogs), command)
         now_s = asyncio.get_running_loop().time()
         for service in calls.backlogs.keys() & replies.keys():
             # A leader of release 0.4.0 does not tell the progress.

@@ -25,17 +25,6 @@ _FULL_S: Final = 0.1
 """Pause at a full log. Once it has room, a sender may switch, and its check sees only what is declared."""
 
 
-async def catalogue_pages(client: Client) -> list[dict[str, Any]]:
-    """Return the leader's answers with the whole catalogue; none from a release without one."""
-    pages: list[dict[str, Any]] = []
-    while not pages or pages[-1]["next"] is not None:
-        page = await client._facts().lookup("catalogue", str(pages[-1]["next"] if pages else 0))
-        if page is None:
-            return []
-        pages.append(page)
-    return pages
-
-
 class Candidate:
     """The code of a reader or gateway on its way to the role of its group.
 
@@ -62,7 +51,7 @@ class Candidate:
         client, part = self._client, self.part
         try:
             async with asyncio.timeout(_AGAIN_S):
-                catalogue = read_pages(await catalogue_pages(client))
+                catalogue = read_pages(await client._facts().catalogue_pages())
         except TimeoutError:
             self.catalogue = None
             why = client._facts().describe()

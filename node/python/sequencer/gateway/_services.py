@@ -12,7 +12,6 @@ from typing import Any, NamedTuple, Protocol
 
 from sequencer.catalogue.values import Use
 from sequencer.client import Client
-from sequencer.client.declaring import catalogue_pages
 from sequencer.types import Position, service_id
 
 
@@ -90,7 +89,7 @@ class LeaderServices:
 
     async def traffic(self) -> dict[int, Traffic]:
         """Read the catalogue, without its forms: parsing them would delay the gateway's clients."""
-        pages = await catalogue_pages(self._client)
+        pages = await self._client._facts().catalogue_pages()
         return traffic_in(pages) if pages else {}
 
     async def has_halted(self, service: int) -> bool:

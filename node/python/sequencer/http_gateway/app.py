@@ -76,6 +76,7 @@ class Gateway:
         self._limits, self._cluster, self._tokens, self._is_local = settings.limits, cluster, tokens, is_local
         self._as_text = settings.integers == "text"
         self._rates = Rates(settings.limits.rate)
+        self._requests: dict[str, int] = {}
         self._streams: Counter[str] = Counter()
         self._classes = {it: {schema_of(one, "").schema_id: one for one in it.answers} for it in routes}
         self.events = Events(cluster, routes, integers_as_text=self._as_text)
@@ -107,13 +108,17 @@ class Gateway:
             if route.inputs is None:
                 await self._stream(route, caller, scope, headers, receive, send)
                 return figures.note(route.name, 200, code, None)
-            if figures.requests >= _REQUESTS_MAX:
+            # A caller's own requests count twice, so heavy callers always leave room for the others.
+            if figures.requests + (own := self._requests.get(caller.name, 0)) >= _REQUESTS_MAX:
                 raise Refusal("unavailable", "The gateway is overloaded. Repeat the request.")
             figures.requests += 1
+            self._requests[caller.name] = own + 1
             try:
                 status, body = await self._answer(route, route.inputs, caller, scope, headers, receive)
             finally:
                 figures.requests -= 1
+                if own := self._requests.pop(caller.name) - 1:
+                    self._requests[caller.name] = own
             found = _JSON if body else []
         except Refusal as refusal:
             status, code, body, found = refusal.status, refusal.code, refusal.body, refusal.headers
@@ -162,7 +167,7 @@ class Gateway:
             digest = hashlib.sha256(_SORTED((route.method, scope["path"], given))).hexdigest()[:32]
         message = inputs.make(given, in_url, Request(key, caller.name, caller.roles, digest))
         if route.kind == "query":
-            return self._result(route, await self._cluster.query(route.service, message))
+            return self._result(route, await self._cluster.query(route.service, message, caller.name))
         if (
             answer := await self._cluster.command(route.service, message, caller.name, has_key=bool(key))
         ) is None:

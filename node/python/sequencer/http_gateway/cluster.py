@@ -10,7 +10,8 @@ import contextlib
 import itertools
 import logging
 import secrets
-from collections.abc import Callable, Mapping
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -22,12 +23,15 @@ from sequencer.catalogue.values import CATALOGUE_CLUSTER_VERSION, Catalogue, Par
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
 from sequencer.client._keyed_calls import await_reply, publish_unless_behind
+from sequencer.client._queries import RawAnswer
 from sequencer.client._replaced import wait_while_replaced
 from sequencer.client.declaring import Candidate
 from sequencer.client.messages import encode_message
 from sequencer.errors import RejectedError, RetryableError, SequencerError, SkippedError, TooLargeError
+from sequencer.http_gateway.queries import Queries
 from sequencer.http_gateway.refusals import Refusal, invalid
 from sequencer.state_machine.notices import Content
+from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _LOOK_EVERY_S: Final = 1.0
@@ -60,6 +64,7 @@ class Cluster:
         self._candidate = Candidate(client, part, build=declaration_digest(part), group=self._group)
         self._session: Session | None = None
         self._opening = asyncio.Lock()
+        self._queries: defaultdict[str, Queries] = defaultdict(lambda: Queries(timeout_s))
         self._logged_s: dict[str, float] = {}
         self._waits_for, self.is_off, self.is_shut = "The cluster has not answered yet.", True, False
         self.on_shut: Callable[[], None] = lambda: None
@@ -194,15 +199,21 @@ class Cluster:
             raise Refusal(reply.state, _REPLIES[reply.state], wait_s=reply.wait_s or 1)
         return reply.answer
 
-    async def query(self, service: str, message: Struct) -> Content:
+    async def query(self, service: str, message: Struct, caller: str) -> Content:
         """Return the answer to a query, from a state that includes each command that was answered.
 
         Raises:
             Refusal: It has no answer.
         """
+
+        def ask(at_least: Position | None, timeout_s: float) -> Awaitable[RawAnswer]:
+            return self.client.query_raw(
+                service, encode_message(message), at_least=at_least, timeout_s=timeout_s
+            )
+
         try:
-            found = await self.client.query_raw(service, encode_message(message), timeout_s=self._timeout_s)
-        except SequencerError as error:
+            found = await self._queries[service].ask(ask, caller)
+        except (SequencerError, TimeoutError) as error:
             if isinstance(error, RejectedError) and error.kind in ("query_failed", "answer_too_large"):
                 raise self._refusal(error, "not_handled", "The query has failed.") from error
             raise self._refusal(error, "unavailable", "The query has had no answer. Repeat it.") from error

@@ -22,7 +22,7 @@ from sequencer.state_machine import Kernel
 from sequencer.state_machine.exports import Query
 from sequencer.types import Position
 
-WAITING_MAX: Final = 256
+WAITING_MAX: Final = 1024
 """Maximum length of the queue; a leader has at most a quarter of it pending at one replica."""
 ANSWER_BYTES_MAX: Final = 1 << 20
 TURN_S: Final = 0.002

@@ -16,8 +16,8 @@ from sequencer._records._log_piece import LogPiece, last_term, piece_at
 from sequencer.errors import SequencerError
 from sequencer.types import Position, Term
 
-TURN_S: Final = 0.2
-"""Time after which a turn begins no further slice."""
+TURN_S: Final = 0.02
+"""Time after which a turn begins no further slice. Queries are answered only between turns."""
 _SLICE_S: Final = 0.05
 _FIRST_BYTES: Final = 4096
 _SLICE_BYTES_MAX: Final = 1 << 30

@@ -34,9 +34,9 @@ mod runners;
 mod tests;
 
 /// Largest number of unanswered queries of one connection.
-const CLIENT_QUERIES_MAX: usize = 64;
+const CLIENT_QUERIES_MAX: usize = 256;
 /// Largest number of unanswered queries at one replica.
-const REPLICA_QUERIES_MAX: usize = 64;
+const REPLICA_QUERIES_MAX: usize = 256;
 /// Largest number of unanswered queries in total.
 const QUERIES_MAX: usize = 1024;
 /// Limit of the queries' payloads and the unsent answers, in bytes.
