@@ -1,9 +1,10 @@
 """The service whose versions the benchmark deploys. Each version is a copy of this file in a directory of its own."""
 
 import enum
+from datetime import timedelta
 
 import msgspec
-from sequencer.state_machine import Context, StateMachine, handles, message
+from sequencer.state_machine import Context, StateMachine, handles, message, on_timer
 
 OPEN, DEPOSIT = 3001, 3002
 
@@ -26,9 +27,17 @@ class Deposit(msgspec.Struct, frozen=True):
 
 @message(schema=3003)
 class Balance(msgspec.Struct, frozen=True):
-    """Answer to either request."""
+    """Answer to each request."""
 
     cents: int
+
+
+@message(schema=3004)
+class Audit(msgspec.Struct, frozen=True):
+    """Request to compute, and to set timers that stay pending."""
+
+    rounds: int = 0
+    timers: int = 0
 
 
 class Status(enum.Enum):
@@ -80,3 +89,15 @@ class Bank(StateMachine):
     def deposit(self, deposit: Deposit, ctx: Context) -> None:
         """Book a deposit."""
         ctx.emit(Balance(self.accounts[deposit.account].book(deposit.cents)))
+
+    @handles(Audit)
+    def audit(self, audit: Audit, ctx: Context) -> None:
+        """Do that."""
+        sum(range(audit.rounds))
+        for number in range(audit.timers):
+            ctx.schedule("due", at=ctx.time + timedelta(days=30), payload=number)
+        ctx.emit(Balance(0))
+
+    @on_timer("due")
+    def due(self, number: int, ctx: Context) -> None:
+        """No benchmark lasts that long."""

@@ -8,7 +8,6 @@ not fail, so a killed process leaves its written data to the operating system.
 
 import asyncio
 import contextlib
-import errno
 import os
 import re
 import signal
@@ -24,7 +23,7 @@ from sequencer.errors import LogFullError
 from sequencer.local.cluster import data_path
 from sequencer.node.config import MIB, Durability
 from sequencer.node.status import Role
-from support.processes.cluster import SMALL, Cluster, change_limits, flip_bit, frozen, small_disk
+from support.processes.cluster import SMALL, Cluster, change_limits, fill_disk, flip_bit, frozen, small_disk
 from support.processes.dev_cluster import wait_for
 from support.processes.load import Load
 
@@ -115,17 +114,6 @@ def test_leadership_handed_round_on_request_and_at_a_stop(cluster: Cluster) -> N
             cluster.start(leader)
             cluster.wait_until_all_agree()
         load.finish("six transfers of leadership, and SIGTERM of two leaders")
-
-
-def fill_disk(path: Path) -> None:
-    """Write a file until the disk is full, also while other processes write to it."""
-    with path.open("wb", buffering=0) as file:
-        try:
-            while True:
-                file.write(bytes(MIB))
-        except OSError as error:
-            if error.errno != errno.ENOSPC:
-                raise
 
 
 @pytest.mark.parametrize("reserve_bytes", [4 * MIB, 0], ids=["reserve", "no room at all"])

@@ -6,6 +6,7 @@ fails.
 """
 
 import contextlib
+import errno
 import json
 import subprocess
 import sys
@@ -373,6 +374,17 @@ def small_disk(directory: Path, size_bytes: int) -> Iterator[None]:
     finally:
         # A process that is about to exit may still use it, so the unmount is lazy.
         subprocess.run(["umount", "--lazy", str(directory)], check=True)
+
+
+def fill_disk(path: Path) -> None:
+    """Write a file until the disk is full, also while other processes write to it."""
+    with path.open("wb", buffering=0) as file:
+        try:
+            while True:
+                file.write(bytes(MIB))
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
 
 
 def flip_bit(path: Path, offset: int, bit: int = 3) -> None:
