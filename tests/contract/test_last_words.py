@@ -70,6 +70,9 @@ def test_a_crash_names_class_and_line_but_no_value(tmp_path, depth):
     pod = crashed(written[-2048:])
     assert "MARKED" in written and "MARKED" not in repr(pod)
     assert "LookupError in crashing.py, line 2" in pod.trouble
+    # An image of release 0.4.0 ends with the text.
+    released = crashed(written.rpartition("\n")[0][-2048:])
+    assert "MARKED" not in repr(released) and "LookupError: «…»" in released.trouble
 
 
 @pytest.mark.parametrize(

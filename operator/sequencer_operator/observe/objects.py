@@ -36,8 +36,10 @@ _STUCK = {
 }
 _LACKS_OBJECT: Final = "CreateContainerConfigError"
 """The Secret or ConfigMap may come with the same apply."""
-_CRASH = re.compile(r'(.*^ +File "[^\n]*\n(?: [^\n]*\n)*[\w.]+): .*', re.MULTILINE | re.DOTALL)
-"""A traceback up to the class of its exception, and then the text of that."""
+_CRASH = re.compile(r'(.*^ +File "[^\n]*\n(?: {3}[^\n]*\n)* *[\w.]+): .*', re.MULTILINE | re.DOTALL)
+"""A traceback up to the class of its exception, which our programs indent, and then the text of that."""
+_CRASH_NOTE = re.compile(r"^ *The process has failed with .*\Z", re.MULTILINE)
+"""The last line of a crash, without any value. Images of release 0.4.0 lack it."""
 _FAILURE = re.compile(r'\bends_with(?:=|": ")(\w+)(?:"})?$', re.MULTILINE)
 """Last field of the record that a failing member, replica, gateway or reader logs, in either format."""
 _TROUBLE_MAX: Final = 1500
@@ -232,7 +234,11 @@ def _last_words(container: JsonObject) -> str:
 def _said(ended: JsonObject) -> str:
     """Return the end of a container's log without the values of messages. It may begin within a quote."""
     said: str = without_values(re.sub("^[^«]*»", "«…»", ended.get("message") or "")).strip()
-    return said if _FAILURE.search(said) else _CRASH.sub(r"\1: «…»", said)
+    # A traceback in front of the record of the failure is that of an earlier warning.
+    end = max((one.end() for one in _FAILURE.finditer(said)), default=0)
+    if (crash := _CRASH.match(said[end:])) is None:
+        return said
+    return "\n".join([f"{said[:end]}{crash[1]}: «…»", *_CRASH_NOTE.findall(said)])
 
 
 def _rejects_standby(container: JsonObject) -> bool:
