@@ -5,28 +5,35 @@ Three nodes and all other processes run on this host. The row `full-leader` moun
 
 import argparse
 import json
-from itertools import chain
+from collections.abc import Iterable
+from typing import Final
 
 from bench.overloads import changes, shedding
+
+_OTHER_ROWS: Final = ("changes", "timers", "full-leader")
 
 
 def main() -> None:
     """Measure and print."""
-    others = {
-        "changes": changes.measure_changes,
-        "timers": lambda: changes.measure_timers(wishes.timers, wishes.rounds),
-        "full-leader": changes.measure_full_leader,
-    }
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rows", nargs="*", choices=[*shedding.ROWS, *others], help="all by default")
+    parser, known = argparse.ArgumentParser(description=__doc__), [*shedding.ROWS, *_OTHER_ROWS]
+    parser.add_argument("rows", nargs="*", choices=known, help="all by default")
     parser.add_argument("--seconds", type=float, default=60, help="duration of each overload")
     parser.add_argument("--timers", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=5, help="pairs of promotions")
     wishes = parser.parse_args()
-    rows = wishes.rows or [*shedding.ROWS, *others]
-    overloads = [one for one in rows if one not in others]
-    shed = shedding.measure(overloads, wishes.seconds) if overloads else ()
-    for figures in chain(shed, *(others[one]() for one in rows if one in others)):
+    rows = wishes.rows or known
+    if overloads := [one for one in rows if one in shedding.ROWS]:
+        _print(shedding.measure(overloads, wishes.seconds))
+    if "changes" in rows:
+        _print(changes.measure_changes())
+    if "timers" in rows:
+        _print(changes.measure_timers(wishes.timers, wishes.rounds))
+    if "full-leader" in rows:
+        _print(changes.measure_full_leader())
+
+
+def _print(found: Iterable[dict[str, object]]) -> None:
+    for figures in found:
         print(json.dumps(figures), flush=True)
 
 

@@ -44,7 +44,7 @@ async def _during(cluster: RunningCluster, change: Callable[[], object]) -> dict
         changing = asyncio.create_task(run())
         found = await offer(send, rate, changing.done)
         await changing
-    ends = {end: count(found, end) for end in ("answered", "shed", "late")}
+    ends = {end: count(found, end) for end in ("answered", "shed", "late", "refused")}
     return {"per_s": round(rate, 1), **ends, "longest_s": round(max(one.seconds for one in found), 2)}
 
 

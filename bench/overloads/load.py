@@ -5,14 +5,14 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Final, Literal, NamedTuple
 
-from sequencer.errors import NoAnswerError
+from sequencer.errors import LogFullError, NoAnswerError, SkippedError
 
 TIMEOUT_S: Final = 10.0
 """The default of a call and of the HTTP gateway."""
 WORK_S: Final = 0.04
 """CPU time of a heavy request."""
 
-type End = Literal["answered", "shed", "late"]
+type End = Literal["answered", "shed", "late", "refused"]
 type Send = Callable[[], Awaitable[End]]
 
 
@@ -36,6 +36,8 @@ async def ending(call: Awaitable[object]) -> End:
         await call
     except NoAnswerError as error:
         return "shed" if error.kind == "overloaded" else "late"
+    except LogFullError, SkippedError:
+        return "refused"
     return "answered"
 
 
