@@ -1,6 +1,7 @@
-"""Measures what overload costs, and what changes, pending timers and a full disk cost callers. Prints lines of JSON.
+"""Measures what overload costs, and what changes, timers, a full disk and a month cost. Prints lines of JSON.
 
-Three nodes and all other processes run on this host. The row `full-leader` mounts small disks, and so needs root.
+Three nodes and all other processes run on this host. The rows `full-leader` and `month` mount small disks, and so
+need root.
 """
 
 import argparse
@@ -8,9 +9,9 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
-from bench.overloads import changes, shedding
+from bench.overloads import changes, month, shedding
 
-_OTHER_ROWS: Final = ("changes", "timers", "full-leader")
+_OTHER_ROWS: Final = ("changes", "timers", "full-leader", "month")
 
 
 def main() -> None:
@@ -30,6 +31,8 @@ def main() -> None:
         _print(changes.measure_timers(wishes.timers, wishes.rounds))
     if "full-leader" in rows:
         _print(changes.measure_full_leader())
+    if "month" in rows:
+        _print(month.measure_month())
 
 
 def _print(found: Iterable[dict[str, object]]) -> None:

@@ -117,7 +117,7 @@ class Deployment:
 
         started = self.running[version] = [start(number) for number in numbers]
         self._first[version] = partial(start, numbers[0])
-        until(f"version {version} is ready", lambda: all(map(_is_ready, started)), every_s=0.005)
+        until(f"version {version} is ready", lambda: all(map(is_replica_ready, started)), every_s=0.005)
 
     def restart(self, version: int, on_ready: Callable[[float], object]) -> None:
         """Stop the first replica of a version, and start it again. `on_ready` gets the duration of the start."""
@@ -125,7 +125,7 @@ class Deployment:
         stop_all(running[:1])
         running[0].log.unlink()
         began_s, running[0] = time.monotonic(), self._first[version]()
-        until(f"version {version} is ready", lambda: _is_ready(running[0]), every_s=0.005)
+        until(f"version {version} is ready", lambda: is_replica_ready(running[0]), every_s=0.005)
         on_ready(time.monotonic() - began_s)
 
     def try_version(self, version: int) -> None:
@@ -209,7 +209,8 @@ class Deployment:
         return folder
 
 
-def _is_ready(replica: Process) -> bool:
+def is_replica_ready(replica: Process) -> bool:
+    """Return whether a replica has logged that it is ready."""
     replica.check()
     # Asking the leader every few milliseconds would disturb the latencies that are measured meanwhile.
     return any(has_event(line, "ready") for line in replica.log.read_text(encoding="utf-8").splitlines())
