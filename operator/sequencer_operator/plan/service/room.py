@@ -7,7 +7,6 @@ the scheduler. If the successor finds room nevertheless, that room did not suit 
 """
 
 from sequencer_operator.plan.actions import Action, DeletePod, Reason
-from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.service.image_canary import is_unproved
 from sequencer_operator.plan.service.versions import requested, serving
 from sequencer_operator.plan.service_facts import ServiceFacts
@@ -28,10 +27,6 @@ def plan_room(facts: ServiceFacts) -> list[Action]:
         pod for pod in active.pods if Wording.NO_ROOM.pattern.search(pod.trouble) and not pod.kube_node
     ]
     for pod in on_trial:
-        if pod.kube_node and any(_is_older(pod, one) for one in waiting):
+        if pod.kube_node and not all(one.is_older(pod.created_at) for one in waiting):
             return [DeletePod(name=pod.name, uid=pod.uid, member=None, reason=Reason.NO_ROOM)]
     return []
-
-
-def _is_older(pod: PodFacts, other: PodFacts) -> bool:
-    return pod.created_at is not None and other.created_at is not None and pod.created_at < other.created_at
