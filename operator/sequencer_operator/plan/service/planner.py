@@ -194,10 +194,12 @@ def _unused(facts: ServiceFacts) -> list[Action]:
     config = gateway_config(facts)
     used = set() if config is None else {("ConfigMap", config["metadata"]["name"])}
     used |= {(one["kind"], one["metadata"]["name"]) for one in service_objects(facts)}
+    # Old gateways and readers still need their configuration, and their clients the Kubernetes service.
+    kept = ("StatefulSet", "ConfigMap", "Service") if is_old else ("StatefulSet",)
     return [
         DeleteObject(kind=kind, name=name, uid=found["metadata"].get("uid", ""), reason=Reason.UNUSED)
         for (kind, name), found in sorted(facts.objects.items())
-        if kind != "StatefulSet" and (kind, name) not in used and (kind == "NetworkPolicy" or not is_old)
+        if kind not in kept and (kind, name) not in used
     ]
 
 
