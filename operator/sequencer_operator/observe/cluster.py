@@ -24,7 +24,7 @@ from sequencer_operator.observe.objects import (
 from sequencer_operator.observe.references import read_references
 from sequencer_operator.observe.search import search_facts
 from sequencer_operator.observe.tls import observe_tls
-from sequencer_operator.observe.volumes import read_lost_volumes, read_storage_classes, read_volumes
+from sequencer_operator.observe.volumes import lost_volumes, read_storage_classes, read_volumes, volume_facts
 from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.cluster.backup import STATUS_PORT
 from sequencer_operator.plan.cluster.causes import Cause
@@ -145,6 +145,7 @@ async def observe_cluster(
     taken = taken_ports(records, clusters, but=(namespace, members_name(owner.name)))
     kube_nodes = tuple(kube_node_facts(one, taken) for one in machines)
     copied = (copy or {}).get("data") or {}
+    volumes = await read_volumes(api, namespace, claims, copied)
     facts = ClusterFacts(
         owner=owner,
         spec=resource.spec,
@@ -162,8 +163,8 @@ async def observe_cluster(
         learners=LearnerFacts(sets=_sets(sets, "learner", refused), pods=learner_pods, nodes=learners),
         kube_nodes=kube_nodes,
         claims=dict(sorted((one["metadata"]["name"], claim_size(one)) for one in claims)),
-        volumes=await read_volumes(api, namespace, claims, copied, kube_nodes),
-        lost_volumes=await read_lost_volumes(api, claims, member_pods | learner_pods, kube_nodes),
+        volumes={claim: volume_facts(one, kube_nodes) for claim, one in volumes.items()},
+        lost_volumes=lost_volumes(claims, volumes, member_pods | learner_pods, kube_nodes),
         wipes=_pods(pods, "wipe"),
         pulls=_pods(pods, "pull"),
         salvages=_pods(pods, "salvage"),

@@ -32,25 +32,29 @@ async def read_volumes(
     namespace: str,
     claims: list[JsonObject],
     copied: dict[str, str],
-    machines: tuple[KubeNode, ...],
-) -> dict[str, Volume]:
+) -> dict[str, JsonObject]:
     """Return the volumes of some claims, and of those that the copy of a record names, by the name of the claim."""
     bound = {one["metadata"]["name"]: one["spec"].get("volumeName") for one in claims}
     names = json.loads(copied.get(VOLUMES_KEY, "{}")) | {claim: name for claim, name in bound.items() if name}
     volumes = await asyncio.gather(*(api.read("PersistentVolume", "", name) for name in names.values()))
     return {
-        claim: Volume(
-            name=found["metadata"]["name"],
-            size=found["spec"]["capacity"]["storage"],
-            policy=found["spec"]["persistentVolumeReclaimPolicy"],
-            former_policy=(found["metadata"].get("annotations") or {}).get(POLICY_ANNOTATION, ""),
-            kube_nodes=frozenset(one.name for one in machines if _can_attach(found, one)),
-        )
+        claim: found
         for claim, found in zip(names, volumes, strict=True)
         # Somebody may have given a retained volume to another claim.
         if found
         and {"namespace": namespace, "name": claim}.items() <= found["spec"].get("claimRef", {}).items()
     }
+
+
+def volume_facts(found: JsonObject, machines: tuple[KubeNode, ...]) -> Volume:
+    """Convert a PersistentVolume into facts."""
+    return Volume(
+        name=found["metadata"]["name"],
+        size=found["spec"]["capacity"]["storage"],
+        policy=found["spec"]["persistentVolumeReclaimPolicy"],
+        former_policy=(found["metadata"].get("annotations") or {}).get(POLICY_ANNOTATION, ""),
+        kube_nodes=frozenset(one.name for one in machines if _can_attach(found, one)),
+    )
 
 
 def _can_attach(volume: JsonObject, machine: KubeNode) -> bool:
@@ -78,15 +82,18 @@ def _terms(volume: JsonObject) -> list[JsonObject]:
     return volume["spec"].get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or []
 
 
-async def read_lost_volumes(
-    api: KubeApi, claims: list[JsonObject], pods: dict[int, PodFacts], machines: tuple[KubeNode, ...]
+def lost_volumes(
+    claims: list[JsonObject],
+    volumes: dict[str, JsonObject],
+    pods: dict[int, PodFacts],
+    machines: tuple[KubeNode, ...],
 ) -> dict[int, str]:
-    """Return why the volume of a member is gone, as a clause, by member. A volume that cannot be read is not lost."""
+    """Return why the volume of a member is gone, as a clause, by member. `volumes` is from `read_volumes`."""
     lost: dict[int, str] = {}
     for claim in claims:
         member = int((claim["metadata"].get("labels") or {}).get(MEMBER_LABEL, 0))
         is_waiting = member in pods and not pods[member].kube_node
-        if found := await _read_loss(api, claim, machines if is_waiting else ()):
+        if found := _loss(claim, volumes.get(claim["metadata"]["name"]) if is_waiting else None, machines):
             lost[member] = found.why
     return lost
 
@@ -105,24 +112,29 @@ async def read_lost_claims(
     lost: list[tuple[PodFacts, LostClaim | None]] = []
     for pod in waiting:
         claim = claims.get(f"state-{pod.name}")
-        found = None if claim is None else await _read_loss(api, claim, machines)
+        found = None if claim is None else _loss(claim, await _read_volume(api, claim), machines)
         if claim is None or found is not None:
             lost.append((pod, found))
     return tuple(lost)
 
 
-async def _read_loss(api: KubeApi, claim: JsonObject, machines: tuple[KubeNode, ...]) -> LostClaim | None:
-    """Return the evidence that the volume of a claim is gone. Without `machines`, only the claim is judged."""
+async def _read_volume(api: KubeApi, claim: JsonObject) -> JsonObject | None:
+    """Return the volume of a claim; None if it cannot be read, so that it does not count as lost."""
+    name = claim["spec"].get("volumeName", "")
+    try:
+        return await api.read("PersistentVolume", "", name) if name else None
+    except KubeError as error:
+        logger.warning("cannot check whether volume %s is lost: %s", name, error)
+        return None
+
+
+def _loss(claim: JsonObject, volume: JsonObject | None, machines: tuple[KubeNode, ...]) -> LostClaim | None:
+    """Return the evidence that the volume of a claim is gone. Without `volume` or `machines`, only the claim counts."""
     name = claim["spec"].get("volumeName", "")
     loss = partial(LostClaim, name=claim["metadata"]["name"], uid=claim["metadata"]["uid"])
     if claim.get("status", {}).get("phase") == "Lost":
         return loss(volume="", why=f"its volume {name} is deleted")
-    try:
-        volume = await api.read("PersistentVolume", "", name) if name and machines else None
-    except KubeError as error:
-        logger.warning("cannot check whether volume %s is lost: %s", name, error)
-        return None
-    if volume is None or not _is_on_deleted_node(volume, machines):
+    if volume is None or not machines or not _is_on_deleted_node(volume, machines):
         return None
     return loss(volume=name, why=f"the Kubernetes node of its volume {name} is deleted")
 

@@ -13,7 +13,7 @@ from datetime import timedelta
 import pytest
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.kube import KubeError
-from sequencer_operator.observe.volumes import read_lost_volumes
+from sequencer_operator.observe.volumes import lost_volumes, read_lost_claims
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import ChangeMember
 from sequencer_operator.plan.cluster.objects import quorum
@@ -410,23 +410,17 @@ def local(key, value):
         ("Bound", local("topology.topolvm.io/node", "kube-1"), False),
         ("Bound", local(ZONE, "zone-9"), False),
         ("Bound", {"spec": {}}, False),
-        ("Bound", KubeError("GET", 403, "forbidden"), False),
+        ("Bound", None, False),
     ],
 )
 def test_a_member_whose_volume_is_gone_leaves_first(phase, volume, is_lost):
-    class Api:
-        async def read(self, *_):
-            if isinstance(volume, KubeError):
-                raise volume
-            return volume
-
     claim = {
         "metadata": {"name": "data-main-3-0", "uid": "c", "labels": {"sequencer.dev/member": "3"}},
         "spec": {"volumeName": "pv"},
         "status": {"phase": phase},
     }
     pending = {3: PodFacts(name="main-3-0", uid="u", template="t", trouble="it cannot be scheduled")}
-    lost = asyncio.run(read_lost_volumes(Api(), [claim], pending, machines(3)))
+    lost = lost_volumes([claim], {"data-main-3-0": volume}, pending, machines(3))
     world = made(4)
     world.down.add("kube-3")
     world.step()
@@ -448,3 +442,22 @@ def test_a_deletion_that_waits_for_a_dead_node_names_the_node(down, cause):
     facts = world.facts()
     facts = replace(facts, pods={**facts.pods, 2: replace(facts.pods[2], is_deleting=True)})
     assert judge_cluster(facts).members[1].cause == cause
+
+
+@pytest.mark.parametrize(
+    ("volume", "is_lost"),
+    [(local(HOSTNAME_LABEL, "kube-9"), True), (KubeError("GET", 403, "forbidden"), False)],
+)
+def test_the_volume_of_a_replica_is_lost_only_if_it_can_be_read(volume, is_lost):
+    class Api:
+        async def list(self, kind, *_):
+            claim = {"metadata": {"name": "state-till-0", "uid": "c"}, "spec": {"volumeName": "pv"}}
+            return [{"metadata": {"name": "kube-1"}, "spec": {}, "status": {}} if kind == "Node" else claim]
+
+        async def read(self, *_):
+            if isinstance(volume, KubeError):
+                raise volume
+            return volume
+
+    pod = {"metadata": {"name": "till-0", "uid": "p"}, "spec": {"containers": [{"name": "replica"}]}}
+    assert bool(asyncio.run(read_lost_claims(Api(), "trading", [pod]))) == is_lost
