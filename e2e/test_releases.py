@@ -4,6 +4,7 @@ Everything is real. `make soak` runs these tests; `test_exchange.py` takes a pro
 """
 
 import asyncio
+import json
 import re
 import shlex
 from collections.abc import Callable
@@ -169,3 +170,36 @@ def test_a_canary_makes_way_for_an_active_replica(
 
     wait(bank.resource, "the active replica is back", is_back)
     assert [namespace.pod_uid(pod) for pod in trial] != waiting, "no pod on trial has taken the room"
+
+
+def test_a_canary_makes_way_under_a_quota(namespace: Namespace, provider: Provider) -> None:
+    def ready() -> set[str]:
+        return namespace.ready_pods("sequencer.dev/service=bank")
+
+    def limit(pods: int) -> None:
+        namespace.run("patch", "quota", "room", "--patch", json.dumps({"spec": {"hard": {"pods": pods}}}))
+        namespace.run("wait", "quota/room", f"--for=jsonpath={{.status.hard.pods}}={pods}", "--timeout=60s")
+
+    load_banks(provider, 1, 2)
+    bank, active = Bank(new_cluster(namespace, replicas=1)), {"bank-0", "bank-1"}
+    namespace.run("create", "quota", "room", "--hard=pods=5")
+    bank.apply(1)
+    bank.answers(1)
+    bank.apply(2, approval="Manual")
+    bank.reaches("AwaitingApproval")
+
+    # The quota is full without the evicted replica, as if a pod on trial had taken its room.
+    limit(4)
+    evicted = namespace.pod_uid("bank-0")
+    namespace.run("delete", "pod", "bank-0")
+    wait(bank.resource, "it is back", lambda: namespace.pod_uid("bank-0") != evicted and active <= ready())
+    wait(bank.resource, "the trial gets the rest", lambda: len(bank.pods()) == 3)
+    wait(
+        bank.resource,
+        "the status says so",
+        lambda: "quota" in bank.resource.condition("Stalled").get("message", ""),
+    )
+
+    limit(5)
+    bank.apply(2)
+    bank.answers(2)

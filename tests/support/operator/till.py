@@ -79,9 +79,9 @@ class Till:
         metadata["generation"] = self.generation
         objects = {kind: self.kube.all(plural) for kind, plural in (PLURALS | {"Pod": "pods"}).items()}
         resource = {"metadata": metadata, "spec": self.spec, "status": self.status}
-        facts = read_service(
-            resource, objects=objects, now=self.now, identity=Identity(cluster="c", members=())
-        )
+        refused = {one["involvedObject"]["name"]: one["message"] for one in self.kube.all("events")}
+        identity = Identity(cluster="c", members=())
+        facts = read_service(resource, objects=objects, now=self.now, identity=identity, refused=refused)
         facts = replace(facts, log=self.log, leader=1, cluster_version=3)
         if (path := verdict_path(facts)) is None or self.verdict is None:
             return facts

@@ -6,7 +6,8 @@ from datetime import timedelta
 import pytest
 from sequencer_operator.plan import plan_service
 from sequencer_operator.plan.actions import DeletePod, Reason
-from support.operator.versions import trying
+from support.operator.till import Till
+from support.operator.versions import condition, trying
 
 FULL = "it cannot be scheduled: 0/3 nodes are available: 3 Insufficient memory"
 
@@ -50,3 +51,25 @@ def test_one_pod_at_a_time_makes_way():
 )
 def test_other_pods_stay(facts):
     assert making_way(facts) == []
+
+
+@pytest.mark.parametrize(("version", "trial"), [(2, {"till-v2-64", "till-v2-65"}), (1, {"till-canary-0"})])
+def test_under_a_quota_the_trial_waits_until_the_active_version_is_complete(version, trial):
+    def pods():
+        return {one["metadata"]["name"] for one in till.kube.all("pods")}
+
+    till, active = Till(), {"till-0", "till-1"}
+    till.containers["bank:bad"] = {"state": {"waiting": {"reason": "ImagePullBackOff"}}}
+    till.apply(version, approval="Manual", image="bank:bad")
+    assert pods() == active | trial
+
+    till.kube.refuses = lambda _, key: "exceeded quota: pods" * (key[2] == "till-0")
+    till.kube.remove("pods", "till-0")
+    till.kube.run_pods()
+    assert condition(till.settle().facts(), "Stalled").reason == "QuotaExceeded"
+    assert pods() == {"till-1"}
+
+    till.kube.refuses = lambda *_: ""
+    till.kube.run_pods()
+    till.settle()
+    assert pods() == active | trial

@@ -76,7 +76,7 @@ def plan_image_canary(asked: ServiceFacts) -> list[Action]:
         return [DeleteObject(kind="StatefulSet", name=held.name, uid=held.uid, reason=Reason.UNUSED)]
     if held is not None and lacks_content(facts):
         return []
-    if not is_current:
+    if not is_current or (held is not None and not held.replicas):
         reason = Reason.MISSING if held is None else Reason.CHANGED
         return [ApplyObject(manifest=_canary_set(facts), reason=reason)]
     return [
@@ -108,6 +108,9 @@ def image_canary_claim(asked: ServiceFacts) -> Claim | None:
 
 def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
     if pod is None:
+        refused = "" if facts.set is None else facts.set.refused
+        if (advice := find_advice(refused, facts.owner.namespace)) is not None:
+            return advice.reason, f"An active replica has no pod: {refused.rstrip('.')}. {advice.next_step}"
         look = f"`kubectl describe sts {canary_name(facts.owner.name)}`"
         return (
             "Starting",

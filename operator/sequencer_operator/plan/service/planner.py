@@ -7,6 +7,7 @@
 4. Objects that are no longer used are deleted.
 5. The leader gets the requests of `switches`.
 6. Replicas whose volume is gone get a new one; see `volumes`.
+7. Pods on trial give their `room` to an active replica.
 
 At a `secondary` site, there is no leader to ask, and no pod has work that a replacement could interrupt.
 
@@ -71,7 +72,7 @@ from sequencer_operator.plan.service.rollout import (
     plan_replacements,
     reference_records,
 )
-from sequencer_operator.plan.service.room import plan_room
+from sequencer_operator.plan.service.room import with_room
 from sequencer_operator.plan.service.secondary import waiting_claims, waiting_versions
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service.switches import plan_switches, set_deletion, wanted_versions
@@ -96,7 +97,7 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     if facts.awaits_permissions or awaits_announcement(facts) or awaits_finalization(facts):
         return actions
     actions += plan_announcement(facts) + _plan_objects(facts)
-    actions += plan_room(facts) + plan_image_canary(facts)
+    actions += plan_image_canary(facts)
     wanted, is_held = wanted_versions(facts), is_unproved(facts)
     for version in wanted:
         steps = _plan_set(replace(version, is_fixed=True) if is_held and version is wanted[0] else version)
@@ -106,7 +107,8 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
         if all(version.spec.version != one.spec.version for one in wanted):
             # These replicas keep their template until they are deleted.
             actions += _plan_set(replace(version, is_fixed=True))
-    return actions + _unused(facts) + plan_switches(facts) + plan_lost_volumes(facts) + plan_drill(facts)
+    actions += _unused(facts) + plan_switches(facts) + plan_lost_volumes(facts) + plan_drill(facts)
+    return with_room(facts, actions)
 
 
 def _plan_objects(facts: ServiceFacts) -> list[Action]:
