@@ -125,7 +125,7 @@ def heir_with_room(status: NodeStatus) -> int | None:
     """Return the voter to which a leader at its reserve hands over. Without a majority with room, that cannot help."""
     voters = [one for one in status.members if one.role is MemberRole.VOTER]
     with_room = [one for one in voters if one.is_alive and not one.is_disk_low]
-    is_low = status.disk.is_low or status.disk.is_full
+    is_low = any(one.is_disk_low for one in status.members if one.id == status.node)
     if status.role is not Role.LEADER or not is_low or 2 * len(with_room) <= len(voters):
         return None
     return max(with_room, key=lambda one: one.matched or 0).id
