@@ -188,6 +188,7 @@ def test_manifests_deploy_it_with_an_identity_of_its_own():
         == found["PodDisruptionBudget"]["selector"]["matchLabels"]
         == pod["metadata"]["labels"]
     )
+    assert found["PodDisruptionBudget"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
     Path("pyproject.toml").write_text(SERVICE + re.sub("tokens = .*", "", GATEWAY) + ROUTES)
     text, notes = project_manifests("a:1")
     assert "Deployment" not in text

@@ -115,7 +115,12 @@ def http_resources(
             "selector": labels,
             "ports": [{"name": "http", "port": settings.port, "targetPort": "http"}],
         },
-        ("policy/v1", "PodDisruptionBudget"): {"maxUnavailable": 1, "selector": {"matchLabels": labels}},
+        ("policy/v1", "PodDisruptionBudget"): {
+            "maxUnavailable": 1,
+            "selector": {"matchLabels": labels},
+            # Otherwise the pods of a release that never became ready would block every drain.
+            "unhealthyPodEvictionPolicy": "AlwaysAllow",
+        },
     }
     texts = [
         yaml_text({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec})
