@@ -189,6 +189,8 @@ def test_manifests_deploy_it_with_an_identity_of_its_own():
         == pod["metadata"]["labels"]
     )
     assert found["PodDisruptionBudget"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+    (apart,) = pod["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    assert apart["podAffinityTerm"]["topologyKey"] == "topology.kubernetes.io/zone"
     Path("pyproject.toml").write_text(SERVICE + re.sub("tokens = .*", "", GATEWAY) + ROUTES)
     text, notes = project_manifests("a:1")
     assert "Deployment" not in text

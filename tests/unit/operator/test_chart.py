@@ -24,6 +24,7 @@ from sequencer_operator.plan.names import tls_name
 from sequencer_operator.plan.service.stateful_set import service_set
 from sequencer_operator.plan.service_facts import ServiceFacts
 from support.alert_series import ALERTS
+from support.operator.versions import OLD, facts_of
 from support.operator.world import settled
 
 
@@ -304,3 +305,15 @@ def test_the_exchange_has_the_machines_of_the_example() -> None:
     }
     assert {name: spec["entrypoints"] for name, spec in found.items()} == SERVICES
     assert {name: spec["clientSchemas"] for name, spec in found.items()} == CLIENT_SCHEMAS
+
+
+def test_the_operator_and_the_replicas_avoid_the_zones_of_their_own_pods() -> None:
+    operator = next(one for one in documents(INSTALL.read_text("utf-8")) if one["kind"] == "Deployment")
+    for one in (operator, service_set(facts_of(OLD))):
+        pod = one["spec"]["template"]
+        (rule,) = pod["spec"]["affinity"]["podAntiAffinity"][
+            "preferredDuringSchedulingIgnoredDuringExecution"
+        ]
+        term = rule["podAffinityTerm"]
+        assert term["topologyKey"] == "topology.kubernetes.io/zone"
+        assert term["labelSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()

@@ -363,11 +363,12 @@ def test_conditions_name_the_true_cause() -> None:
 
 
 def test_drills_test_the_backup_of_a_service_and_are_reported() -> None:
-    backup = Backup(stores=["s3://bucket"], verify_schedule="0 3 * * *")
+    backup = Backup(stores=["s3://bucket"])
     facts = replace(settled(MACHINE), backup=backup)
     while actions := plan_service(facts):
         facts = carried_out(facts, actions)
     job = facts.objects["CronJob", "risk-drill"]
+    assert job["spec"]["schedule"] == "0 3 * * *"
     (container,) = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
     assert container["command"][:4] == ["sequencer", "backup", "drill", "exchange.risk:Risk"]
 
