@@ -200,6 +200,17 @@ def test_a_canary_makes_way_under_a_quota(namespace: Namespace, provider: Provid
         lambda: "quota" in bank.resource.condition("Stalled").get("message", ""),
     )
 
+    # Nor does a new image of the active version get the room of a replica.
+    limit(3)
+    before = [namespace.pod_uid(pod) for pod in sorted(active)]
+    bank.resource.patch({"version": 1})
+    wait(
+        bank.resource,
+        "the image waits",
+        lambda: bank.resource.condition("Ready")["reason"] == "QuotaExceeded",
+    )
+    assert [namespace.pod_uid(pod) for pod in sorted(active)] == before
+
     limit(5)
     bank.apply(2)
     bank.answers(2)

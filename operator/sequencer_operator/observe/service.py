@@ -319,5 +319,5 @@ async def _read_readers(
 def _was_lacking(resource: StateMachineService) -> bool:
     status = resource.status
     is_starting = status.canary is not None or status.rollback is not None
-    is_starting |= any((one.type, one.reason) == ("Canary", "Starting") for one in status.conditions)
+    is_starting |= any((one.type, one.status) == ("Canary", "False") for one in status.conditions)
     return is_starting or (bool(status.conditions) and status.replicas < resource.spec.replicas)

@@ -127,8 +127,19 @@ def test_without_room_for_the_extra_pod_the_replicas_check_the_image_themselves(
     facts = waiting(trouble="it cannot be scheduled: no memory", kube_node="")
     facts = replace(facts, canary_pods=(replace(facts.canary_pods[0], created_at=facts.now),))
     assert not plan_service(facts)
-    refused = replace(facts, canary_pods=(), canary_set=replace(facts.canary_set, refused="exceeded quota"))
-    for one in (replace(facts, now=facts.now + timedelta(minutes=2)), refused):
-        # No pod ends yet: the extra one would take its room.
-        (applied,) = plan_service(one)
-        assert applied.manifest["metadata"]["name"] == "till"
+    # No pod ends yet: the extra one would take its room.
+    (applied,) = plan_service(replace(facts, now=facts.now + timedelta(minutes=2)))
+    assert applied.manifest["metadata"]["name"] == "till"
+
+
+def test_a_release_waits_for_a_quota_that_refuses_the_extra_pod():
+    till = Till()
+    before, till.kube.refuses = uids(till), lambda *_: "exceeded quota: pods"
+    till.apply(1, image="bank:new")
+    assert (uids(till), condition(till.facts(), "Stalled").reason) == (before, "QuotaExceeded")
+    (retry,) = plan_service(replace(till.facts(), now=till.now + timedelta(minutes=1)))
+    assert retry.name == "till-canary"
+
+    till.kube.refuses = lambda *_: ""
+    till.kube.run_pods()
+    assert list(images(till.settle()).values()) == ["bank:new"] * 2

@@ -8,7 +8,7 @@
    and that of a gateway until another new one has started. That of a reader goes first, because it lacks the volume.
 
 Invariant: no pod of the old image is stopped for an image that has not passed. The only exception is a service or
-reader whose extra pod finds no room, as under a quota: its own pods then make the check, one at a time.
+reader whose extra pod fits on no Kubernetes node: its own pods then make the check, one at a time.
 """
 
 from dataclasses import replace
@@ -23,6 +23,7 @@ from sequencer_operator.plan.advice import find_advice
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.containers import own_container
 from sequencer_operator.plan.facts import PodFacts
+from sequencer_operator.plan.retries import plan_retries
 from sequencer_operator.plan.service.replica_advice import with_next_step
 from sequencer_operator.plan.service.rollout import is_outdated, is_well, lacks_content
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
@@ -76,10 +77,10 @@ def plan_image_canary(asked: ServiceFacts) -> list[Action]:
         return [DeleteObject(kind="StatefulSet", name=held.name, uid=held.uid, reason=Reason.UNUSED)]
     if held is not None and lacks_content(facts):
         return []
-    if not is_current or (held is not None and not held.replicas):
+    if held is None or not is_current or not held.replicas:
         reason = Reason.MISSING if held is None else Reason.CHANGED
         return [ApplyObject(manifest=_canary_set(facts), reason=reason)]
-    return [
+    return plan_retries([held], facts.now) + [
         DeletePod(
             name=pod.name,
             uid=pod.uid,
@@ -108,9 +109,12 @@ def image_canary_claim(asked: ServiceFacts) -> Claim | None:
 
 def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
     if pod is None:
-        refused = "" if facts.set is None else facts.set.refused
-        if (advice := find_advice(refused, facts.owner.namespace)) is not None:
-            return advice.reason, f"An active replica has no pod: {refused.rstrip('.')}. {advice.next_step}"
+        for held in filter(None, (facts.set, facts.canary_set)):
+            if (advice := find_advice(held.refused, facts.owner.namespace)) is not None:
+                return (
+                    advice.reason,
+                    f"{held.name} lacks a pod: {held.refused.rstrip('.')}. {advice.next_step}",
+                )
         look = f"`kubectl describe sts {canary_name(facts.owner.name)}`"
         return (
             "Starting",
@@ -173,17 +177,10 @@ def _has_passed(facts: ServiceFacts) -> bool:
 
 
 def _lacks_room(facts: ServiceFacts) -> bool:
-    held = facts.canary_set
-    if (
-        facts.spec.kind is ServiceKind.GATEWAY
-        or held is None
-        or held.template != service_template_hash(facts)
-    ):
+    if facts.spec.kind is ServiceKind.GATEWAY:
         return False
     unplaced = (pod for pod in _current(facts, facts.canary_pods) if pod.trouble and not pod.kube_node)
-    return bool(held.refused) or any(
-        pod.is_older(facts.now - _ROOM_WAIT) and not pod.fails for pod in unplaced
-    )
+    return any(pod.is_older(facts.now - _ROOM_WAIT) and not pod.fails for pod in unplaced)
 
 
 def _still_helps(facts: ServiceFacts) -> bool:
