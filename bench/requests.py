@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import gc
 import json
+import os
 import statistics
 import subprocess
 import tempfile
@@ -117,8 +118,8 @@ def key_bytes(count: int = 300_000) -> int:
     before = psutil.Process().memory_info().rss
     for number in range(count):
         key, caller = str(uuid.uuid4()), str(number % 1000)
-        # The digest, the mark and the schema of an answer have 21 bytes.
-        row = bytes(21) + msgspec.msgpack.encode(parts.Booked(key, caller, number))
+        # The digest, the mark and the schema come before the answer.
+        row = os.urandom(16) + bytes(5) + msgspec.msgpack.encode(parts.Booked(key, caller, number))
         table._put_until((0, caller, key), row, 9, 1)
     return (psutil.Process().memory_info().rss - before) // count
 

@@ -4,6 +4,7 @@ Real: the engine and two replicas on a `MemoryLog`, with a second service that
 counts the outputs. The model imports nothing of `_keys`.
 """
 
+import uuid
 from datetime import timedelta
 
 import pytest
@@ -203,3 +204,37 @@ TestKeys = Keys.TestCase
 TestKeys.settings = settings(
     max_examples=max(10, settings.default.max_examples // 4), stateful_step_count=25, deadline=None
 )
+
+
+class Archive(StateMachine, name="archive", atomic=True):
+    requests: Requests[Done]
+    runs: int = 0
+
+    @handles(Order, once=timedelta(seconds=LIFETIME_S))
+    def order(self, order, ctx):
+        self.runs += 1
+        self.requests.answer(order.request, Done(self.runs), ctx)
+
+
+@pytest.mark.parametrize("form", [str, lambda key: key.hex, lambda key: str(key).upper()])
+def test_keys_that_fill_many_pages_keep_their_answers_and_their_lifetime(form):
+    """The model has too few keys for a packed page."""
+    log = MemoryLog()
+    archive = log.start(Archive)
+    requests = [Request(form(uuid.uuid5(uuid.NAMESPACE_OID, str(n))), f"caller {n % 3}") for n in range(200)]
+
+    def runs():
+        return [log.call(archive, Order(one, "now"), Done).run for one in requests]
+
+    assert runs() == [*range(1, 201)]
+    archive.snapshot()
+    archive.restart()
+    archive = log.upgrade(archive, Archive)
+    log.advance(LIFETIME_S - 1)
+    assert runs() == [*range(1, 201)]
+    with pytest.raises(RejectedError) as caught:
+        log.call(archive, Order(requests[100], "later"), Done)
+    assert caught.value.kind == "key_reused"
+    log.advance(1)
+    assert runs() == [*range(201, 401)]
+    log.check()

@@ -104,7 +104,8 @@ impl TableCore {
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
         let (py, types) = (slf.py(), Self::types(slf)?);
         let Some(key) = types.key.encode(key)? else { return Ok(None) };
-        let value = slf.get().content().rows.get(&key).and_then(select).map(|it| PyBytes::new(py, it));
+        let value =
+            slf.get().content().rows.get(&key).as_deref().and_then(select).map(|it| PyBytes::new(py, it));
         let Some(value) = value else { return Ok(None) };
         match types.flat.as_ref().and_then(|flat| flat.get().decode(py, value.as_bytes())) {
             None => types.decode.bind(py).call1((value,)).map(Some),
@@ -180,12 +181,12 @@ impl TableCore {
     fn sweep(slf: &Bound<'_, Self>, now_ns: u64) {
         let (mut expired, mut next) = (Vec::new(), Vec::new());
         let mut content = slf.get().content();
-        content.rows.iter_from(&content.cursor).take(SWEPT + 1).enumerate().for_each(
-            |(index, (key, row))| {
+        content.rows.peek_from(&content.cursor).take(SWEPT + 1).enumerate().for_each(
+            |(index, (row, key))| {
                 if index == SWEPT {
-                    next = key.to_vec();
+                    next = key();
                 } else if split_expiring(row).0 <= now_ns {
-                    expired.push(key.to_vec());
+                    expired.push(key());
                 }
             },
         );

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::page::{PAGE_BYTES, Page, row_of};
+use crate::page::{PAGE_BYTES, Page, row_of, split_row};
 use crate::rows::{Digest, Rows};
 use crate::tree::{CHILDREN_MAX, Node};
 
@@ -12,6 +12,7 @@ pub struct Builder {
     full: Vec<Page>,
     /// The last page, which is not in `full` yet.
     page: Page,
+    last_key: Vec<u8>,
     digest: Digest,
 }
 
@@ -26,14 +27,18 @@ impl Builder {
     }
 
     pub(crate) fn last_key(&self) -> Option<&[u8]> {
-        self.page.len().checked_sub(1).map(|last| self.page.key(last))
+        (self.digest.count > 0).then_some(&self.last_key)
     }
 
     pub(crate) fn push_row(&mut self, row: &[u8]) {
-        if self.page.len() > 0 && self.page.size() + row.len() > PAGE_BYTES {
-            self.close_page();
+        if !self.has_room(row) {
+            self.page.renew_model();
+            if !self.has_room(row) {
+                self.close_page();
+            }
         }
         self.page.push(row);
+        split_row(row).0.clone_into(&mut self.last_key);
         self.digest.add(row);
     }
 
@@ -49,6 +54,10 @@ impl Builder {
             level = parents.collect::<Vec<_>>().into_iter().map(Arc::new).collect();
         }
         Rows { root: level.pop().unwrap_or_default(), digest: self.digest }
+    }
+
+    fn has_room(&self, row: &[u8]) -> bool {
+        self.page.len() == 0 || self.page.size() + row.len() <= PAGE_BYTES
     }
 
     fn close_page(&mut self) {

@@ -53,17 +53,18 @@ impl Rows {
     /// Returns the changes that turn other rows into these. No value of either may be empty.
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> Self {
-        let [mut old, mut new] = unshared(&before.root, &self.root)
-            .map(|pages| pages.into_iter().flat_map(Page::rows).map(split_row).peekable());
+        let [mut old, mut new] =
+            unshared(&before.root, &self.root).map(|pages| pages.into_iter().flat_map(Page::rows).peekable());
         let mut changes = Self::default();
         loop {
             let order = match (old.peek(), new.peek()) {
-                (Some((one, _)), Some((other, _))) => one.cmp(other),
+                (Some(one), Some(other)) => split_row(one).0.cmp(split_row(other).0),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
                 (None, None) => return changes,
             };
-            match (old.next_if(|_| order.is_le()), new.next_if(|_| order.is_ge())) {
+            let (was, is) = (old.next_if(|_| order.is_le()), new.next_if(|_| order.is_ge()));
+            match (was.as_deref().map(split_row), is.as_deref().map(split_row)) {
                 (Some((key, _)), None) => changes.set(key, Some(&[]), |_| ()),
                 (was, Some(row)) if was != Some(row) => changes.set(row.0, Some(row.1), |_| ()),
                 _ => {}
@@ -73,7 +74,8 @@ impl Rows {
 
     /// Writes and removes rows as `changes_since` has found.
     pub fn apply(&mut self, changes: &Self) {
-        for (key, value) in changes.iter_from(&[]) {
+        let mut scan = changes.scan(&[], None, false);
+        while let Some((key, value)) = scan.next_row() {
             self.set(key, Some(value).filter(|it| !it.is_empty()), |_| ());
         }
     }

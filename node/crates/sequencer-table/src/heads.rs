@@ -29,11 +29,11 @@ fn head(bytes: &[u8]) -> u32 {
 impl Heads {
     /// Returns the heads of at least two bounds.
     pub(crate) fn of(bounds: &Page) -> Self {
-        let pairs = bounds.key(1).iter().zip(bounds.key(bounds.len() - 1));
+        let pairs = bounds.bound(1).iter().zip(bounds.bound(bounds.len() - 1));
         let shared = pairs.take_while(|(one, other)| one == other).count().min(PREFIX_BYTES);
         let (mut prefix, mut heads) = ([0; PREFIX_BYTES], [u32::MAX; CHILDREN_MAX]);
-        prefix[..shared].copy_from_slice(&bounds.key(1)[..shared]);
-        (1..bounds.len()).for_each(|index| heads[index - 1] = head(&bounds.key(index)[shared..]));
+        prefix[..shared].copy_from_slice(&bounds.bound(1)[..shared]);
+        (1..bounds.len()).for_each(|index| heads[index - 1] = head(&bounds.bound(index)[shared..]));
         Self { shared, prefix, heads }
     }
 

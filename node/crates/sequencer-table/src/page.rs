@@ -1,7 +1,13 @@
 //! Two kilobytes of sorted rows, in one allocation. A row is the length of its key in LEB128, the key, and the value.
+//!
+//! A leaf with a model stores its rows packed; see `packing.rs`. The methods take and return unpacked rows.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
+use std::sync::Arc;
+
+use crate::packing::{Model, is_request, split_start};
 
 /// A page with several rows is split when it has more bytes.
 pub(crate) const PAGE_BYTES: usize = 2048;
@@ -22,17 +28,23 @@ pub(crate) fn number_bytes(number: usize) -> usize {
     (number | 1).ilog2() as usize / 7 + 1
 }
 
-/// Splits bytes that begin with a length into so many bytes and the rest; `None` if they are too short.
+/// Splits bytes into the number in LEB128 with which they begin, and the rest.
 #[inline]
-pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let mut length = 0;
+pub(crate) fn split_number(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let mut number = 0;
     for (index, byte) in bytes.iter().take(5).enumerate() {
-        length |= usize::from(byte & 0x7f) << (7 * index);
+        number |= usize::from(byte & 0x7f) << (7 * index);
         if *byte < 0x80 {
-            return bytes[index + 1..].split_at_checked(length);
+            return Some((number, &bytes[index + 1..]));
         }
     }
     None
+}
+
+/// Splits bytes that begin with a length into so many bytes and the rest; `None` if they are too short.
+#[inline]
+pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    split_number(bytes).and_then(|(length, rest)| rest.split_at_checked(length))
 }
 
 /// Encodes a row.
@@ -70,6 +82,8 @@ pub(crate) struct Page {
     bytes: Vec<u8>,
     /// End of each row in `bytes`.
     ends: Vec<u32>,
+    /// Pages share it for as long as it suits their rows.
+    model: Option<Arc<Model>>,
 }
 
 impl Page {
@@ -87,17 +101,69 @@ impl Page {
     }
 
     #[inline]
-    pub(crate) fn row(&self, index: usize) -> &[u8] {
+    fn stored(&self, index: usize) -> &[u8] {
         &self.bytes[self.start(index)..self.ends[index] as usize]
     }
 
     #[inline]
-    pub(crate) fn key(&self, index: usize) -> &[u8] {
-        split_row(self.row(index)).0
+    pub(crate) fn read<'a>(&'a self, index: usize, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        let stored = self.stored(index);
+        self.model.as_ref().map_or(stored, |model| model.unpack(stored, true, buffer))
     }
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = &[u8]> {
+    #[inline]
+    pub(crate) fn row(&self, index: usize) -> Cow<'_, [u8]> {
+        let Some(model) = &self.model else { return self.stored(index).into() };
+        let mut row = Vec::new();
+        model.unpack(self.stored(index), true, &mut row);
+        row.into()
+    }
+
+    pub(crate) fn key(&self, index: usize) -> Vec<u8> {
+        let (stored, mut buffer) = (self.stored(index), Vec::new());
+        split_row(self.model.as_ref().map_or(stored, |model| model.unpack(stored, false, &mut buffer)))
+            .0
+            .to_vec()
+    }
+
+    #[inline]
+    pub(crate) fn value_start(&self, index: usize) -> &[u8] {
+        let stored = self.stored(index);
+        if self.model.is_some() { split_start(stored).0 } else { split_row(stored).1 }
+    }
+
+    /// Returns a key of a branch, whose page is never packed.
+    #[inline]
+    pub(crate) fn bound(&self, index: usize) -> &[u8] {
+        split_row(self.stored(index)).0
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Cow<'_, [u8]>> {
         (0..self.len()).map(|index| self.row(index))
+    }
+
+    /// Returns the bytes that the page would store for a row.
+    #[inline]
+    fn pack<'a>(&self, row: &'a [u8]) -> Cow<'a, [u8]> {
+        self.model.as_ref().map_or(row.into(), |model| model.pack(row).into())
+    }
+
+    /// Makes the middle row the model, if it is the key of a request and that pays for the model, which both halves of a split share.
+    pub(crate) fn renew_model(&mut self) {
+        let middle = self.row(self.len() / 2);
+        if !is_request(&middle) {
+            return;
+        }
+        let mut packed = Self { model: Some(Arc::new(Model::of(&middle))), ..Self::default() };
+        // Packing a page takes longer than all writes that have filled it, so one row is tried first.
+        let tried = self.len() / 4;
+        let saved = self.stored(tried).len().saturating_sub(packed.pack(&self.row(tried)).len());
+        if 2 * saved * self.len() > size_of::<Model>() {
+            packed.append(self);
+            if packed.size() < self.size() {
+                *self = packed.part(0..packed.len());
+            }
+        }
     }
 
     /// Loads the page into the cache with reads that overlap. A search alone would wait for one miss after the other.
@@ -118,10 +184,18 @@ impl Page {
 
     /// The same among some of the rows.
     pub(crate) fn find_among(&self, rows: Range<usize>, key: &[u8]) -> Result<usize, usize> {
+        match &self.model {
+            None => self.search(rows, |row| compare(split_row(row).0, key)),
+            Some(model) => self.search(rows, model.order_to(key)),
+        }
+    }
+
+    #[inline]
+    fn search(&self, rows: Range<usize>, mut order: impl FnMut(&[u8]) -> Ordering) -> Result<usize, usize> {
         let (mut low, mut high) = (rows.start, rows.end);
         while low < high {
             let middle = low.midpoint(high);
-            match compare(self.key(middle), key) {
+            match order(self.stored(middle)) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -132,7 +206,9 @@ impl Page {
 
     /// Replaces no row or one by another one or none.
     pub(crate) fn splice(&mut self, rows: Range<usize>, row: Option<&[u8]>) {
-        let (start, end, new) = (self.start(rows.start), self.start(rows.end), row.unwrap_or_default());
+        let row = row.map(|row| self.pack(row));
+        let (start, end, new) =
+            (self.start(rows.start), self.start(rows.end), row.as_deref().unwrap_or_default());
         let (before, after) = (self.size(), self.size() - (end - start) + new.len());
         // Doubling would leave a third of the memory unused.
         if after > self.bytes.capacity() {
@@ -158,7 +234,8 @@ impl Page {
 
     /// Appends a row whose key is greater than all others.
     pub(crate) fn push(&mut self, row: &[u8]) {
-        self.bytes.extend_from_slice(row);
+        let row = self.pack(row);
+        self.bytes.extend_from_slice(&row);
         self.ends.push(self.size() as u32);
     }
 
@@ -168,13 +245,14 @@ impl Page {
         Self {
             bytes: self.bytes[start..self.start(rows.end)].to_vec(),
             ends: self.ends[rows].iter().map(|end| end - start as u32).collect(),
+            model: self.model.clone(),
         }
     }
 
     /// Appends the rows of a page whose keys are greater.
     pub(crate) fn append(&mut self, other: &Self) {
         self.bytes.reserve_exact(other.size());
-        other.rows().for_each(|row| self.push(row));
+        other.rows().for_each(|row| self.push(&row));
     }
 
     pub(crate) fn clear(&mut self) {

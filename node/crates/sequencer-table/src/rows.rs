@@ -1,5 +1,6 @@
 //! The map, with its digest and its scans.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
@@ -66,13 +67,19 @@ impl Rows {
 
     /// Returns the value of a key.
     #[must_use]
-    pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
+    pub fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
         let mut node = &self.root;
         while !node.children.is_empty() {
             node = &node.children[node.child(key)];
         }
         let page = node.page.prefetch();
-        page.find(key).ok().map(|index| split_row(page.row(index)).1)
+        page.find(key).ok().map(|index| match page.row(index) {
+            Cow::Borrowed(row) => split_row(row).1.into(),
+            Cow::Owned(mut row) => {
+                row.drain(..row.len() - split_row(&row).1.len());
+                row.into()
+            }
+        })
     }
 
     /// Sets the value of a key, or removes it. `replaced` gets the value before, if there was one.
@@ -95,8 +102,11 @@ impl Rows {
         }
     }
 
-    /// Returns key and value of the rows from a key on.
-    pub fn iter_from<'a>(&'a self, start: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    /// Returns the rows from a key on: at least the first ten bytes of each value, and a function that makes its key.
+    pub fn peek_from<'a>(
+        &'a self,
+        start: &'a [u8],
+    ) -> impl Iterator<Item = (&'a [u8], impl Fn() -> Vec<u8>)> {
         let mut next = Some(start);
         let pages = std::iter::from_fn(move || {
             let start = next?;
@@ -104,14 +114,24 @@ impl Rows {
             next = found.upper;
             Some((&found.leaf.page, found.leaf.page.prefetch().find(start).unwrap_or_else(|index| index)))
         });
-        pages.flat_map(|(page, from)| (from..page.len()).map(|index| split_row(page.row(index))))
+        pages.flat_map(|(page, from)| {
+            (from..page.len()).map(move |index| (page.value_start(index), move || page.key(index)))
+        })
     }
 
     /// Returns a scan of the rows from `start` up to, but not including, `stop`.
     #[must_use]
     pub fn scan(&self, start: &[u8], stop: Option<&[u8]>, is_reversed: bool) -> Scan {
         let (start, stop) = (start.into(), stop.map(Into::into));
-        Scan { rows: self.clone(), start, stop, is_reversed, leaf: Arc::default(), left: 0..0 }
+        Scan {
+            rows: self.clone(),
+            start,
+            stop,
+            is_reversed,
+            leaf: Arc::default(),
+            left: 0..0,
+            buffer: Vec::new(),
+        }
     }
 }
 
@@ -125,6 +145,7 @@ pub struct Scan {
     is_reversed: bool,
     leaf: Arc<Node>,
     left: std::ops::Range<usize>,
+    buffer: Vec<u8>,
 }
 
 impl Scan {
@@ -138,7 +159,7 @@ impl Scan {
             self.turn_page()?;
         }
         let index = if self.is_reversed { self.left.next_back() } else { self.left.next() }?;
-        Some(self.leaf.page.row(index))
+        Some(self.leaf.page.read(index, &mut self.buffer))
     }
 
     fn turn_page(&mut self) -> Option<()> {

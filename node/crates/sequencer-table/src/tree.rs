@@ -33,8 +33,8 @@ pub(crate) fn descend(root: &Arc<Node>, choose: impl Fn(&Node) -> usize) -> Foun
     while !found.leaf.children.is_empty() {
         let Node { page, children, .. } = &**found.leaf;
         let index = choose(found.leaf);
-        let upper = if index + 1 < page.len() { Some(page.key(index + 1)) } else { found.upper };
-        found = Found { leaf: &children[index], lower: page.key(index), upper };
+        let upper = if index + 1 < page.len() { Some(page.bound(index + 1)) } else { found.upper };
+        found = Found { leaf: &children[index], lower: page.bound(index), upper };
     }
     found
 }
@@ -60,9 +60,18 @@ impl Node {
     pub(crate) fn above(children: &[Arc<Self>], is_first: bool) -> Self {
         let mut page = Page::default();
         for (index, child) in children.iter().enumerate() {
-            page.push(&row_of(if is_first && index == 0 { &[] } else { child.page.key(0) }, &[]));
+            page.push(&if is_first && index == 0 { row_of(&[], &[]) } else { child.bound_row() });
         }
         Self::new(page, children.to_vec())
+    }
+
+    /// Returns the row of this node in the page of its parent.
+    fn bound_row(&self) -> Vec<u8> {
+        row_of(&self.page.key(0), &[])
+    }
+
+    fn is_full_leaf(&self) -> bool {
+        self.page.size() > PAGE_BYTES && self.page.len() > 1
     }
 
     /// Writes or removes the row of a key, and passes the one before to `replaced`. Returns the upper part of this node if it has to be split.
@@ -75,15 +84,17 @@ impl Node {
         if self.children.is_empty() {
             let place = self.page.find(key);
             if let Ok(index) = place {
-                replaced(self.page.row(index));
+                replaced(&self.page.row(index));
             }
             self.page.splice(place.map_or_else(|index| index..index, |index| index..index + 1), row);
-            let is_full = self.page.size() > PAGE_BYTES && self.page.len() > 1;
-            return is_full.then(|| self.split(place == Err(self.page.len() - 1)));
+            if self.is_full_leaf() {
+                self.page.renew_model();
+            }
+            return self.is_full_leaf().then(|| self.split(place == Err(self.page.len() - 1)));
         }
         let index = self.child(key);
         if let Some(upper) = Arc::make_mut(&mut self.children[index]).set(key, row, replaced) {
-            self.page.splice(index + 1..index + 1, Some(&row_of(upper.page.key(0), &[])));
+            self.page.splice(index + 1..index + 1, Some(&upper.bound_row()));
             self.children.insert(index + 1, Arc::new(upper));
             self.renew_heads();
         } else if row.is_none() && self.children.len() > 1 {

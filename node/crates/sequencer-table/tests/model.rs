@@ -51,7 +51,9 @@ fn rows_of<'a>(entries: impl Iterator<Item = (&'a Vec<u8>, &'a Vec<u8>)>) -> Row
 
 fn check_scan(rows: &Rows, model: &Model, start: &[u8], stop: Option<&[u8]>, is_reversed: bool) {
     let from = || model.range(start.to_vec()..).map(|(key, value)| (&key[..], &value[..]));
-    assert!(rows.iter_from(start).eq(from()));
+    let start_of = |value: &[u8]| value[..value.len().min(10)].to_vec();
+    let peeked = rows.peek_from(start).map(|(value, key)| (key(), start_of(value)));
+    assert!(peeked.eq(from().map(|(key, value)| (key.to_vec(), start_of(value)))));
     let mut expected: Vec<_> = from().filter(|(key, _)| stop.is_none_or(|stop| *key < stop)).collect();
     if is_reversed {
         expected.reverse();
@@ -77,7 +79,60 @@ fn encoded(parts: &[Part<Vec<u8>>]) -> Vec<u8> {
     bytes
 }
 
+/// The key of a request, in one of the forms that packing tells apart.
+fn request_key() -> impl Strategy<Value = Vec<u8>> {
+    let caller = prop_oneof![8 => "ann|bob@example.com", 1 => "[a-c\\x00]{0,4}", 1 => "x{200,300}"];
+    let key = prop_oneof![
+        8 => "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}",
+        2 => "(order-)?[0-9a-f]{32}",
+        2 => "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{11}[-/:`gA]",
+        2 => "[ab-]{0,40}",
+    ];
+    (caller, key).prop_map(|(caller, key)| {
+        let parts = [Part::Int(0), Part::Text(caller.into_bytes()), Part::Text(key.into_bytes())];
+        [vec![key::TUPLE], encoded(&parts)].concat()
+    })
+}
+
+/// Returns an expiring row that repeats its key between other bytes.
+fn request_value(key: &[u8], end: u64, before: &[u8], after: &[u8]) -> Vec<u8> {
+    [&[0x92, 0xcf][..], &end.to_be_bytes(), &[0xc4, 0], before, &key[3..], after].concat()
+}
+
 proptest! {
+    #[test]
+    fn keys_of_requests_behave_as_any_other_rows(
+        keys in vec(request_key(), 100..200),
+        fields in vec(vec(prop_oneof![0..3_u8, any::<u8>()], 0..200), 3),
+        writes in vec((any::<prop::sample::Index>(), any::<u64>(), 0..3_usize, 0..5_usize), 100..500),
+    ) {
+        let (mut rows, mut model, mut before) = (Rows::default(), Model::new(), Rows::default());
+        for (turn, (index, end, first, last)) in writes.into_iter().enumerate() {
+            let key = index.get(&keys);
+            let value = match fields.get(last) {
+                Some(last) => Some(request_value(key, end, &fields[first], last)),
+                None => (last == 3 && first == 0).then(|| vec![1]),
+            };
+            let mut replaced = None;
+            rows.set(key, value.as_deref(), |old| replaced = Some(old.to_vec()));
+            assert_eq!(rows.get(key).as_deref(), value.as_deref());
+            assert_eq!(replaced, model.remove(key));
+            model.extend(value.map(|value| (key.clone(), value)));
+            if turn == 80 {
+                before = rows.clone();
+            }
+        }
+        before.apply(&rows.changes_since(&before));
+        let (again, data) = (loaded(&saved(&rows, 1000), 700, &rows).unwrap(), saved(&before, 1000));
+        assert!(data == saved(&rows, 1000));
+        check_scan(&rows, &model, &[], None, false);
+        check_scan(&again, &model, &keys[0], Some(&keys[1]), true);
+        for key in model.keys() {
+            rows.set(key, None, |_| ());
+        }
+        assert_eq!(rows.digest(), Rows::default().digest());
+    }
+
     #[test]
     fn rows_and_their_clones_behave_as_sorted_maps(steps in vec(step(), 1..30)) {
         let (mut rows, mut model, mut clones) = (Rows::default(), Model::new(), Vec::new());
@@ -87,7 +142,7 @@ proptest! {
                     let (key, value) = (number.to_be_bytes(), length.map(|length| vec![turn as u8; length]));
                     let mut replaced = None;
                     rows.set(&key, value.as_deref(), |old| replaced = Some(old.to_vec()));
-                    assert_eq!(rows.get(&key), value.as_deref());
+                    assert_eq!(rows.get(&key).as_deref(), value.as_deref());
                     let old = match value {
                         Some(value) => model.insert(key.to_vec(), value),
                         None => model.remove(&key[..]),
@@ -184,7 +239,8 @@ fn changes_are_found_under_a_deep_index() {
         before.apply(&rows.changes_since(&before));
         assert_eq!(before.digest(), rows.digest());
     }
-    let keys: Vec<_> = rows.iter_from(&[]).map(|(key, _)| key.to_vec()).collect();
+    let mut scan = rows.scan(&[], None, false);
+    let keys: Vec<_> = std::iter::from_fn(|| scan.next_row().map(|(key, _)| key.to_vec())).collect();
     assert_eq!(keys.len() as u64, rows.digest().count);
     for stride in [7, 3, 2, 1] {
         keys.iter().step_by(stride).for_each(|key| rows.set(key, None, |_| ()));

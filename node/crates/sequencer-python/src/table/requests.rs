@@ -8,6 +8,7 @@
 //! (-lifetime, caller, "")    number of the caller's keys, end of their count       one lifetime after the first of them
 //! ```
 //! A value is of the type `bytes`. Digests have 16 bytes, ids and versions 2, and all other numbers 8, in little endian. Times are in ns.
+//! In memory, `sequencer-table` packs the rows of the first two kinds, which it knows by their form.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -116,7 +117,8 @@ impl RequestRows<'_, '_> {
     fn read<T>(&self, key: &[u8], decode: impl FnOnce(&[u8]) -> Option<T>) -> PyResult<Option<T>> {
         TableCore::types(self.table)?;
         let content = self.table.get().content();
-        let row = content.rows.get(key).map(split_expiring).filter(|(end_ns, _)| self.now_ns < *end_ns);
+        let row = content.rows.get(key);
+        let row = row.as_deref().map(split_expiring).filter(|(end_ns, _)| self.now_ns < *end_ns);
         let Some((_, encoded)) = row else { return Ok(None) };
         let value = match encoded {
             [0xc4, _, value @ ..] | [0xc5, _, _, value @ ..] | [0xc6, _, _, _, _, value @ ..] => {

@@ -83,7 +83,8 @@ impl Rows {
     #[pyo3(signature = (values, *, is_expiring))]
     fn with_values(&self, values: &Bound<'_, PyAny>, is_expiring: bool) -> PyResult<Self> {
         let (mut values, mut built) = (values.try_iter()?, Builder::default());
-        for (key, row) in self.0.rows.iter_from(&[]) {
+        let mut scan = self.0.rows.scan(&[], None, false);
+        while let Some((key, row)) = scan.next_row() {
             if row.is_empty() {
                 built.push(key, row);
                 continue;

@@ -41,11 +41,16 @@ impl Form {
     pub(super) fn pick(&self, rows: &Rows, start: &[u8], count: usize) -> (Rows, Option<Vec<u8>>) {
         let (mut picked, mut seen, mut kind, mut last) =
             (Rows::default(), HashSet::new(), Vec::new(), Vec::new());
-        // Among changes, an empty value marks a removed row.
-        for (index, (key, row)) in rows.iter_from(start).filter(|it| !it.1.is_empty()).enumerate() {
-            if index == READ_MAX || seen.len() == count {
+        let (mut scan, mut read) = (rows.scan(start, None, false), 0);
+        while let Some((key, row)) = scan.next_row() {
+            // Among changes, an empty value marks a removed row.
+            if row.is_empty() {
+                continue;
+            }
+            if read == READ_MAX || seen.len() == count {
                 return (picked, Some(key.to_vec()));
             }
+            read += 1;
             let value = if self.is_expiring { split_expiring(row).1 } else { row };
             kind.clear();
             if self.kind_of(value, &mut kind).is_none() {
