@@ -93,6 +93,20 @@ def test_a_key_runs_once_through_both_gateways_and_belongs_to_its_caller(site, g
     assert b"eyJ" not in site.cluster.run_here("subscribe", "--no-follow").stdout.encode()
 
 
+def test_a_token_with_a_thousand_groups_is_taken_in_pieces_and_warns(gateway):
+    headers = gateway.headers("many", "groups", roles=[f"{one:036}" for one in range(1000)])
+    body = '{"target": "till", "cents": 1}'
+    lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+    with socket.create_connection(("127.0.0.1", gateway.port), WAIT_S) as one:
+        one.sendall(f"POST /transfers HTTP/1.1\r\nHost: localhost\r\n{lines}".encode())
+        # The limit applies only to a head that is incomplete, and the gateway has read it when it answers another.
+        assert gateway.balance("many") == OPENING
+        one.sendall(f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
+        assert one.recv(12) == b"HTTP/1.1 201"
+    assert gateway.client.get("/balance", headers=headers).json()["cents"] == OPENING - 1
+    assert gateway.log.read_text().count("token_bytes") == 1
+
+
 def test_refusals_failures_and_open_requests_are_told_apart(site, gateways):
     first, tight = gateways
     for _ in range(2):

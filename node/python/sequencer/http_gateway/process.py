@@ -16,7 +16,7 @@ from typing import Final
 import uvicorn
 
 from sequencer._project import HttpEntry, Project
-from sequencer._system._platform import HAS_SHORTCUTS
+from sequencer._system._platform import HAS_SHORTCUTS, raise_descriptor_limit
 from sequencer._system._stop_requests import stop_requests
 from sequencer.client import Client
 from sequencer.errors import ConfigError, NotAuthorizedError, StartError
@@ -25,11 +25,11 @@ from sequencer.http_gateway.app import Gateway
 from sequencer.http_gateway.cluster import Cluster
 from sequencer.http_gateway.routes import Route, commands_of, gateway_part, load_routes
 from sequencer.http_gateway.settings import HttpSettings, read_settings
-from sequencer.http_gateway.tokens import LOOPBACK, Tokens, check_key_source
+from sequencer.http_gateway.tokens import HEADERS_BYTES_MAX, LOOPBACK, Tokens, check_key_source
 
 _LOG = logging.getLogger(__name__)
-_KEEP_ALIVE_S: Final = 75
-"""Longer than proxies keep an idle connection, so that they do not send on one that is being closed."""
+_KEEP_ALIVE_S: Final = 650
+"""Load balancers keep an idle connection for up to 600 s, and must not send on one that is being closed."""
 _STALLED_MS: Final = 60_000
 
 
@@ -71,6 +71,7 @@ class HttpProcess:
             StartError: The port is in use.
             RejectedError: The cluster refuses this process.
         """
+        raise_descriptor_limit()
         name, settings, stopping = self._name, self._settings, asyncio.Event()
         cluster = Cluster(client, gateway_part(name, self._routes), settings.limits.timeout_s)
         tokens = Tokens(settings.tokens, trusts_names=self._is_dev)
@@ -83,6 +84,7 @@ class HttpProcess:
             log_config=None,
             proxy_headers=False,
             server_header=False,
+            h11_max_incomplete_event_size=HEADERS_BYTES_MAX,
             timeout_keep_alive=_KEEP_ALIVE_S,
             timeout_graceful_shutdown=round(2 * settings.limits.timeout_s) + 1,
         )

@@ -30,7 +30,10 @@ _SOONEST_S: Final = 5.0
 """Shortest interval between two fetches, however many tokens name an unknown key."""
 _FETCH_S: Final = 5.0
 _KEYS_BYTES_MAX: Final = 1 << 20
+HEADERS_BYTES_MAX: Final = 64 << 10
+"""Request line and headers together. A token with 200 groups has about 11 KB."""
 _CACHED_MAX: Final = 10_000
+_CACHED_BYTES_MAX: Final = 16 << 20
 _EARLY_S: Final = 30
 """The clock of the issuer may be ahead by this much."""
 _PLAIN: Final = re.compile(r"([\w@-]{1,64})(?::([\w,-]*))?", re.ASCII)
@@ -71,6 +74,8 @@ class Tokens:
         self._keys: list[jwt.PyJWK] = []
         self._document = b""
         self._checked: dict[str, Caller] = {}
+        self._checked_bytes = 0
+        self._has_warned = False
         self._fetching: asyncio.Task[None] | None = None
         self._fetched_s = -math.inf
         self.failures = 0
@@ -94,9 +99,16 @@ class Tokens:
         """
         if (caller := self._checked.get(token)) is None:
             caller = await self._check(token)
-            if len(self._checked) >= _CACHED_MAX:
-                self._checked.clear()
+            if len(self._checked) >= _CACHED_MAX or self._checked_bytes >= _CACHED_BYTES_MAX:
+                self._checked, self._checked_bytes = {}, 0
             self._checked[token] = caller
+            self._checked_bytes += len(token)
+            if len(token) > HEADERS_BYTES_MAX / 2 and not self._has_warned:
+                self._has_warned = True
+                facts = {"token_bytes": len(token), "headers_bytes_max": HEADERS_BYTES_MAX}
+                _LOG.warning(
+                    "a token is near the limit of the headers; give it fewer claims", extra={"facts": facts}
+                )
         if time.time() >= caller.expires_s:
             raise _unauthorized("The token has expired. Get a new one.")
         return caller
