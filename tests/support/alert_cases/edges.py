@@ -49,6 +49,18 @@ CASES: list[Case] = [
         "A request to service trading/risk has had no answer for 15 minutes.",
     ),
     (
+        "SequencerKeysRunOut",
+        {replica("keys_used_ratio"): f"0.8+0x{STEPS}"},
+        OF_RISK,
+        "A caller of service trading/risk has used 80 % of its keys.",
+    ),
+    (
+        "SequencerConnectionsRunOut",
+        {member("connections"): always(80)},
+        CLUSTER,
+        "A member of cluster trading/main has 80 % of the connections that it accepts.",
+    ),
+    (
         "SequencerResultsUnknown",
         {UNKNOWN_RESULTS: f"0+1x{STEPS}"},
         {**CLUSTER, "reader": "cards"},

@@ -115,6 +115,15 @@ CASES = {
         observed({"role": "candidate", "leader": None, "is_caught_up": False}),
         ["no_leader", "no_leader_status"],
     ),
+    "some connections": (observed({"connections": 79, "process": {"connections_max": 100}}), []),
+    "many connections": (
+        observed({"connections": 80, "process": {"connections_max": 100}}, on=[2]),
+        ["limit_near"],
+    ),
+    "many gateway groups": (
+        observed({"gateways": [{"name": f"g{one}", "silent_ns": 1} for one in range(205)]}),
+        ["limit_near"],
+    ),
     "replaced": (observed({"retention": {"is_replaced": True}}), ["replaced"]),
     "released nodes": (observed({"process": None, "disk": {"syncs": None}}), ["old_release"]),
     "one released node": (observed({"process": None}, on=[3]), ["old_release", "mixed_releases"]),

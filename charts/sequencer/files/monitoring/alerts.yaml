@@ -58,6 +58,16 @@ groups:
             up or is not healthy.
           runbook_url: docs/guides/alerts.md#sequencermemberunhealthy
 
+      - alert: SequencerConnectionsRunOut
+        expr: max by (namespace, sequencer_cluster) (sequencer_connections / sequencer_connections_max) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A member of cluster {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} has 80 % of the
+            connections that it accepts.
+          runbook_url: docs/guides/alerts.md#sequencerconnectionsrunout
+
       - alert: SequencerLogHeld
         expr: |
           max by (namespace, sequencer_cluster, kind, holder) (sequencer_log_held_bytes)
@@ -170,6 +180,17 @@ groups:
         annotations:
           summary: A request to service {{ $labels.namespace }}/{{ $labels.service }} has had no answer for 15 minutes.
           runbook_url: docs/guides/alerts.md#sequencerrequestunanswered
+
+      - alert: SequencerKeysRunOut
+        expr: |
+          max by (namespace, sequencer_cluster, service) (
+            sequencer_service_keys_used_ratio and sequencer_service_is_in_charge == 1
+          ) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A caller of service {{ $labels.namespace }}/{{ $labels.service }} has used 80 % of its keys.
+          runbook_url: docs/guides/alerts.md#sequencerkeysrunout
 
       - alert: SequencerServiceDiverged
         expr: |

@@ -130,7 +130,7 @@ class Limits(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             le=1_000_000,
             description="Maximum number of concurrent connections of clients and operators. Members do not count.",
         ),
-    ] = 1024
+    ] = 10_000
     segment_bytes: Annotated[
         Bytes,
         Meta(

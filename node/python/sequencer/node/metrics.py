@@ -193,6 +193,8 @@ def status_metrics(status: NodeStatus) -> Iterator[Metric]:
     yield from _retention_metrics(status)
     yield _gauge("sessions", "Sessions in the log, including idle ones.", status.sessions)
     yield _gauge("connections", "Client connections.", status.connections)
+    if status.process is not None:
+        yield _gauge("connections_max", "The setting `limits.connections`.", status.process.connections_max)
     yield _gauge("subscribers", "Connections that subscribe to the log.", status.subscribers)
     if (tls := status.tls) is not None:
         yield _gauge("plain_members", "Connections to members without TLS.", tls.plain_members)

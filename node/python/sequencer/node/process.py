@@ -359,6 +359,7 @@ def _describe(config: NodeConfig, access: Access | None) -> ProcessStatus:
         time_s=time.time(),
         reserve_bytes=config.limits.reserve_bytes,
         retain_bytes=config.limits.retain_bytes,
+        connections_max=config.limits.connections,
         certificates=() if access is None else access.validities,
         reload_error="" if access is None else access.trouble,
     )

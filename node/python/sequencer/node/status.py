@@ -4,7 +4,7 @@ Unknown fields are ignored, so that the tools of one release can read the status
 """
 
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Final
 from uuid import UUID
 
 import msgspec
@@ -23,6 +23,9 @@ from sequencer.node.service_status import ReplicaShare as ReplicaShare
 from sequencer.node.service_status import ServiceBase as ServiceBase
 from sequencer.node.service_status import ServiceStatus as ServiceStatus
 from sequencer.performance.values import Performance
+
+NEAR_LIMIT: Final = 0.8
+"""Part of a limit from which `doctor` warns. The alerts have the same number."""
 
 
 class Role(StrEnum):
@@ -305,6 +308,9 @@ class ProcessStatus(Struct, frozen=True, kw_only=True):
     time_s: Annotated[float, Meta(description="Wall clock of the host, in seconds since 1970.")]
     reserve_bytes: Annotated[int, Meta(description="The setting `limits.reserve_bytes`.")]
     retain_bytes: Annotated[int, Meta(description="The setting `limits.retain_bytes`.")]
+    connections_max: Annotated[
+        int, Meta(description="The setting `limits.connections`; 0 up to release 0.4.0.")
+    ] = 0
     certificates: Annotated[
         tuple[Validity, ...], Meta(description="The certificate in use, and its CAs; empty without TLS.")
     ] = ()

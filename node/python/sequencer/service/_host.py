@@ -37,6 +37,7 @@ from sequencer.service._follower import Follower, Listener
 from sequencer.service._handler_watch import HandlerWatch
 from sequencer.service._identity import Identity
 from sequencer.service._invariant_watch import InvariantWatch
+from sequencer.service._key_watch import KeyWatch
 from sequencer.service._leader._fence import watch_fence
 from sequencer.service._leader._history_request import HistoryRequest
 from sequencer.service._leader._leader import Leader
@@ -185,6 +186,7 @@ class Host(ReplicaView):
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
         self.watch = HandlerWatch(self, self._follower, self.queries, environment)
         self.invariants = InvariantWatch(leader, settings, self._follower, environment)
+        self.key_watch = KeyWatch()
         self.exporter = Exporter(leader, settings, keeper, environment)
         self.tables = HeldTables(python_machines(machines), environment)
         self.switches = Switches(

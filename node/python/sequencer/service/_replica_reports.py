@@ -67,6 +67,7 @@ class ReplicaReports:
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
         self._due_s, self._news, self._canary = now_s + _EVERY_S, news, canary
+        host.key_watch.turn(host.kernel, host.environment.clock.time())
         report = self._make(mode, canary, now_s)
         data = msgspec.json.encode(report)
         if len(data) > REPORT_BYTES_MAX and canary is not None:
@@ -128,6 +129,7 @@ class ReplicaReports:
             outvotes=host.outvotes,
             failures=sum(failed_messages(host.kernel).values()),
             failed_at=newest_failure(host.kernel),
+            key_use=host.key_watch.fullest,
         )
 
     @property

@@ -27,7 +27,15 @@ from sequencer.service._replica_view import ReplicaView
 from sequencer.service._settings import ServiceSettings, connect_replica
 from sequencer.service.machine_loader import handled_schemas
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.onlooker import collection_sizes, handler_key, handler_names, table_bytes
+from sequencer.state_machine._keys import KEYS_COPIED_S
+from sequencer.state_machine.onlooker import (
+    collection_sizes,
+    handler_key,
+    handler_names,
+    request_bytes,
+    running_keys,
+    table_bytes,
+)
 
 _LOG = logging.getLogger(__name__)
 _EVERY_S: Final = 1.0
@@ -88,10 +96,8 @@ class Sampler:
         costliest = sorted(figures.items(), key=lambda one: one[1], reverse=True)[:HANDLERS_MAX]
         self._probes, self._probes_s = self._probes + 1, self._probes_s + min(_probe(), _probe())
         memory_bytes = self._process.memory_bytes()
-        rows_bytes = table_bytes(kernel) if isinstance(kernel, Kernel) else 0
-        copy_share = max(
-            self._replica.snapshots.copy_share, _FORMS_OF_ROWS * rows_bytes / max(memory_bytes, 1)
-        )
+        switch_bytes = _switch_bytes(kernel, memory_bytes) if isinstance(kernel, Kernel) else 0
+        copy_share = max(self._replica.snapshots.copy_share, switch_bytes / max(memory_bytes, 1))
         sample = ReplicaSample(
             version=self._settings.version,
             replica=self._settings.replica,
@@ -150,6 +156,16 @@ def _probe() -> float:
     for number in range(500):
         total += number * number
     return time.thread_time() - began_s
+
+
+def _switch_bytes(kernel: Kernel, memory_bytes: int) -> float:
+    """Return the further memory for the tables at a switch."""
+    keys_bytes = request_bytes(kernel)
+    rows_bytes = max(0, table_bytes(kernel) - keys_bytes)
+    # Keys never change their type, so only the pages that are written behind an export exist twice.
+    keep_s = max([KEYS_COPIED_S, *(one.keep_ns / 1e9 for one in running_keys(kernel))])
+    packed_bytes = min(keys_bytes, max(0, memory_bytes - rows_bytes))
+    return _FORMS_OF_ROWS * rows_bytes + packed_bytes * KEYS_COPIED_S / keep_s
 
 
 def _largest(kernel: Kernel) -> dict[str, int]:

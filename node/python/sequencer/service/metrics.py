@@ -112,6 +112,12 @@ class ServiceCollector(Collector):
             "Age of the oldest request with a key that has no answer; 0 without one.",
             0 if since_ns is None else max(0, kernel.time_ns - since_ns) / 1e9,
         )
+        use = host.key_watch.fullest
+        yield self._gauge(
+            "keys_used_ratio",
+            "Largest part of `keys_max` that one caller has used; 0 without a limit.",
+            0 if use is None else use.keys / use.keys_max,
+        )
         yield self._counter("inputs", "Applied inputs.", host.inputs)
         yield self._counter("outputs_sent", "Sent outputs, including repeated ones.", host.outputs)
         yield self._counter(

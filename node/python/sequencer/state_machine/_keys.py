@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from sequencer._native import ServiceClock
     from sequencer.state_machine._running_context import Shared
 
+KEYS_COPIED_S: Final = 10 * 3600
+"""The clone for an export lives for 15 minutes. Meanwhile, writes copy the pages of about so long a span of keys."""
+NO_KEYS_MAX: Final = 2**63
 _EARLIER_KEYS_MAX: Final = 1_000_000
 
 
@@ -121,7 +124,7 @@ class Keys(NamedTuple):
 def keys_of(struct: type[msgspec.Struct], once: Once, shared: Shared) -> Keys:
     """Return the keys of one of the `keyed_messages`."""
     ((cls, name, _),) = declared_requests(list(shared.machines))
-    keys_max = min(once.keys_max or 2**63, 2**63)
+    keys_max = min(once.keys_max or NO_KEYS_MAX, NO_KEYS_MAX)
     return Keys(
         vars(shared.machines[cls]),
         name,

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from sequencer.state_machine._kernel import Kernel
+from sequencer.state_machine._keys import Keys
 from sequencer.state_machine._timers import ANCHOR
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.messages import schema_of
@@ -63,6 +64,16 @@ def table_bytes(kernel: Kernel) -> int:
     """Return the size of the rows in all tables."""
     own: int = sum(value._rows().size for _, value in _attributes(kernel) if _is_table(value))
     return own + kernel._machines.timers.rows_bytes
+
+
+def request_bytes(kernel: Kernel) -> int:
+    """Return the part of `table_bytes` that belongs to the keys of requests. In memory, they take less."""
+    return sum(it._rows().size for _, it in _attributes(kernel) if type(it) is Requests and _is_table(it))
+
+
+def running_keys(kernel: Kernel) -> list[Keys]:
+    """Return the keys of each message that has `once`."""
+    return [one.keys for one in kernel._machines.routes.messages.values() if one.keys is not None]
 
 
 def collection_sizes(kernel: Kernel) -> dict[str, int]:

@@ -48,6 +48,20 @@ class UnhandledInputs(msgspec.Struct, frozen=True, kw_only=True):
     time_s: float = 0.0
 
 
+class KeyUse(msgspec.Struct, frozen=True, kw_only=True):
+    """The new keys of one caller within their lifetime.
+
+    Attributes:
+        caller: Its name, marked as a value of messages.
+        left_s: Time until its count begins again.
+    """
+
+    caller: str
+    keys: int
+    keys_max: int
+    left_s: float
+
+
 class ContractCheck(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the code of a version could become active beside the other programs.
 
@@ -114,6 +128,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
             None up to release 0.4.0. The leader passes it on to the other replicas.
         failures: Messages that it has undone and refused since its start, because their handler has raised.
         failed_at: Position of the newest one; 0 for none.
+        key_use: The caller that has used the largest part of its `keys_max`; None for none.
     """
 
     version: int
@@ -157,6 +172,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     outvotes: tuple[int, ...] | None = None
     failures: int = 0
     failed_at: int = 0
+    key_use: KeyUse | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):

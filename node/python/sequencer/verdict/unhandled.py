@@ -1,12 +1,13 @@
-"""Problems of a running service: skips that need consent, dropped messages, violated invariants, and old rules."""
+"""Problems of a running service: skips, dropped messages, keys that run out, violated invariants, and old rules."""
 
 import shlex
 from collections.abc import Collection, Iterable
 
 from sequencer._problems import Problem, Step
 from sequencer._records._rules import Rules
+from sequencer._text._units import span_text
 from sequencer.node.service_view import HaltingViolation, ServiceView
-from sequencer.node.status import ServiceStatus
+from sequencer.node.status import NEAR_LIMIT, ServiceStatus
 from sequencer.verdict._values import ReplicaReport, UnhandledInputs
 from sequencer.verdict.service_facts import (
     id_option,
@@ -77,6 +78,7 @@ def find_warnings(service: ServiceStatus) -> list[Problem]:
         _describe(service, (one.dropped for one in (*active, *earlier)), code="inputs_dropped"),
         _describe(service, (one.unhandled for one in active), code="inputs_unhandled"),
         _describe_failures(service, active),
+        _describe_keys(service, active),
         _describe_violated(service, active),
         _describe_unchecked(service, active),
         _describe_rules(service),
@@ -159,6 +161,20 @@ def _describe_failures(service: ServiceStatus, active: Iterable[ReplicaReport]) 
     )
     facts = {"service": service.name, "count": found.failures, "position": found.failed_at}
     return Problem("handler_fails", text, facts, steps)
+
+
+def _describe_keys(service: ServiceStatus, active: Iterable[ReplicaReport]) -> Problem | None:
+    uses = (one.key_use for one in active if one.key_use is not None)
+    use = max(uses, key=lambda one: one.keys / one.keys_max, default=None)
+    if use is None or use.keys < NEAR_LIMIT * use.keys_max:
+        return None
+    text = (
+        f"Caller {use.caller} has used {use.keys:,} of its {use.keys_max:,} keys at service {service.name}. At the "
+        f"limit, its new requests are refused until the count begins again, in {span_text(use.left_s)}."
+    )
+    advice = "If this caller needs more keys, raise `keys_max` of the handlers, and promote that as a higher version."
+    facts = {"service": service.name, "keys": use.keys, "keys_max": use.keys_max}
+    return Problem("keys_run_out", text, facts, (Step(advice),))
 
 
 def check_consent(service: ServiceView, accepted: Collection[str]) -> Problem | None:

@@ -7,9 +7,11 @@ from sequencer._text._units import size_text
 from sequencer.monitoring.doctor._certificates import certificate_failures
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed, nodes_text
 from sequencer.monitoring.doctor._observations import AdminProbe, Observations, PortProbe, Problem
-from sequencer.node.status import MemberRole, Role
+from sequencer.node.status import NEAR_LIMIT, MemberRole, NodeStatus, Role
 
 _REPLACE = "If its disk is lost, replace the member; see docs/guides/disasters.md."
+_ROLES_MAX, _SERVICES_MAX = 256, 1024
+"""`READERS_MAX` and `SERVICES_MAX` of `sequencer-core`."""
 
 
 def judge_connection(seen: Observations) -> Iterator[Finding]:
@@ -193,6 +195,31 @@ def _membership(seen: Observations, down: list[int], silent: Sequence[PortProbe]
             "For production, set up certificates; see docs/guides/certificates.md.",
         )
     yield from _followers(seen, down)
+    yield from _limits(seen, newest)
+
+
+def _limits(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
+    """Report what the cluster will soon refuse, because it has too many."""
+    uses = [
+        (
+            f"connections of clients at node {one.node}",
+            one.connections,
+            one.process.connections_max,
+            "Close the sessions and subscriptions that programs no longer use, or raise `limits.connections`.",
+        )
+        for one in seen.nodes
+        if one.process is not None and one.process.connections_max
+    ]
+    roles = len(newest.readers) + len(newest.gateways or ())
+    unused = "Remove unused ones with `sequencer reader delete NAME` or `sequencer gateway delete GROUP`."
+    uses += [
+        ("readers and gateway groups", roles, _ROLES_MAX, unused),
+        ("services", len(newest.services) + len(newest.expected), _SERVICES_MAX, "Plan a second cluster."),
+    ]
+    for what, count, limit, advice in uses:
+        if count >= NEAR_LIMIT * limit:
+            text = f"There are {count:,} {what}, and more than {limit:,} are refused."
+            yield Finding(Verdict.WARNING, "limit_near", text, advice)
 
 
 def _followers(seen: Observations, down: list[int]) -> Iterator[Finding]:
