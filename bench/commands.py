@@ -27,7 +27,7 @@ from bench.ledgers.service import Booked, GetFees, Transfer, name_of
 from bench.page import ROOT, Figures
 from bench.standard import COMMANDS, ECHO_CALL, ECHO_NATIVE, LEDGER, POSTGRES
 from bench.versions.client import NAME, open_accounts
-from bench.versions.deployment import _is_ready, exact_cpu_s
+from bench.versions.deployment import exact_cpu_s, is_replica_ready
 
 _CONNECTIONS_MAX = 32
 """More connections to PostgreSQL would only wait for the hot account."""
@@ -87,7 +87,7 @@ def start_bank(cluster: RunningCluster, accounts: int) -> list[Process]:
         )
         for number in range(2)
     ]
-    until("the ledger is ready", lambda: all(map(_is_ready, replicas)))
+    until("the ledger is ready", lambda: all(map(is_replica_ready, replicas)))
     open_accounts(found, accounts)
     return replicas
 

@@ -73,7 +73,7 @@ def measure_month() -> Iterator[dict[str, object]]:
         sys.path.insert(0, name)
         for node in (1, 2, 3):
             stack.enter_context(small_disk(data_path(folder / "cluster", node), volume))
-        stack.enter_context(small_disk(state := folder / "state", 4 * keys))
+        stack.enter_context(small_disk(state := folder / "state", 6 * keys))
         cluster = stack.enter_context(run_cluster(folder / "cluster", ClusterSettings(limits=_LIMITS)))
         cluster.wait_for_leader()
         (folder / "store").mkdir()
