@@ -192,7 +192,7 @@ def test_a_rate_sizes_memory_and_volumes_unless_a_table_does(printed):
     edit("rate = 1", "rate = 100\nresources.cpu = 1")
     found = specs((said := printed()).out)
     assert (found["cash-book"]["resources"], found["main"]) == (
-        {"cpu": 1, "memory": "19Gi"},
+        {"cpu": 1, "memory": "11Gi"},
         {"storage": {"size": "57Gi"}},
     )
     expect(said.err)

@@ -10,8 +10,9 @@ from msgspec import Meta
 
 from sequencer._project import PROJECT_FILE, Entry, Project
 from sequencer.service.machine_loader import Machines, python_machines
+from sequencer.state_machine._keys import KEYS_COPIED_S
 
-KEY_BYTES: Final = 320
+KEY_BYTES: Final = 180
 """Memory for one key with its answer."""
 LOG_BYTES: Final = 700
 """Log for one message with its outputs."""
@@ -24,12 +25,13 @@ _GIB: Final = 1 << 30
 def service_sizes(entry: Entry, machines: Machines, notes: list[str]) -> dict[str, object]:
     """Return the fields that give the replicas of a service room for the keys of its requests."""
     lifetimes_ns = [once.keep_ns for one in python_machines(machines) for once in one._spec.once.values()]
-    keys_gib = _rate(entry) * max(lifetimes_ns, default=0) / 1e9 * KEY_BYTES / _GIB
+    keep_s = max(lifetimes_ns, default=0) / 1e9
+    keys_gib = _rate(entry) * (keep_s + min(keep_s, KEYS_COPIED_S)) * KEY_BYTES / _GIB
     resources: dict[str, Any] = entry.read("resources", dict[str, Any], {})
     if keys_gib > 1 and "state" not in entry.table:
         notes.append(
             f"The snapshots of {entry.name} would fill the disks of the Kubernetes nodes. Add state = {{type = "
-            f'"Claim", size = "{math.ceil(4 * keys_gib)}Gi"}} to its table in {PROJECT_FILE}.'
+            f'"Claim", size = "{math.ceil(6 * keys_gib)}Gi"}} to its table in {PROJECT_FILE}.'
         )
     # The default of 512Mi has room for this much.
     if keys_gib <= 0.25 or "memory" in resources:
