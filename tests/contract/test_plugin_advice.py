@@ -58,7 +58,7 @@ HOLD_EVERYWHERE = {
         "store_not_restorable",
     ),
     *("store_check_crashed", "store_cold_for_reader", "store_hold_stuck", "store_silent", "store_unreadable"),
-    *("gateway_down", "gateway_unheard", "trim_held"),
+    *("gateway_down", "gateway_unheard", "limit_near", "trim_held"),
 }
 """Findings whose own advice holds on Kubernetes, once its commands are adapted."""
 DOCTOR = [

@@ -205,7 +205,7 @@ def _limits(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
             f"connections of clients at node {one.node}",
             one.connections,
             one.process.connections_max,
-            "Close the sessions and subscriptions that programs no longer use, or raise `limits.connections`.",
+            "Close unused sessions and subscriptions. On your own hosts, you can also raise `limits.connections`.",
         )
         for one in seen.nodes
         if one.process is not None and one.process.connections_max
