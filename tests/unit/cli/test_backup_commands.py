@@ -104,6 +104,14 @@ def test_verify_finds_a_damaged_part_that_no_restore_of_the_end_needs(backup, st
     assert backup("verify", "--cluster", OLD)[0] == ExitCode.FAILED
 
 
+def test_verify_gives_each_damaged_part_a_line(backup, stored):
+    for part in (1, 2):
+        damage(stored.path(part))
+    lines = backup("verify")[1].splitlines()
+    for part in (1, 2):
+        assert any(line.endswith(f"[log-{stored.at[part]}-{stored.at[part + 1]}]") for line in lines)
+
+
 def test_an_audit_of_a_log_without_its_start_does_not_blame_the_snapshots(backup, stored):
     stored.save_state(4)
     stored.save_snapshot(4)

@@ -235,7 +235,8 @@ def _print_checks(found: Verification) -> None:
         elif copy.snapshot is not None:
             print_text(f"{copy.snapshot.name} at {copy.snapshot.position} in {copy.store}: intact")
     for log in found.logs:
-        print_text(log.error or f"The log of {log.cluster} in {log.store}: intact and restorable")
+        result = log.error or f"The log of {log.cluster} in {log.store}: intact and restorable"
+        print_text(*result.split("\n"))
         if log.warning:
             print_note(log.warning)
         if log.gaps:
