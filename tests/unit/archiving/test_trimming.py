@@ -4,13 +4,15 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from life import shell
+from sequencer.admin import Admin
 from sequencer.archiving import _verifier
 from sequencer.backup import BackupStores, StoredCluster
 from sequencer.errors import NotAuthorizedError
 from sequencer.object_store import ObjectStore, new_key
 from support.logs.stored import damage
 from support.stepped.backup import Backup
-from support.stepped.cluster import SMALL_LIMITS
+from support.stepped.cluster import ADMIN_ADDRESS, SMALL_LIMITS
 
 ROOM = 3 << 20
 
@@ -106,6 +108,49 @@ def test_nothing_is_trimmed_without_the_archiver(tmp_path):
     status = backup.cluster.status()
     assert (status.retention.floor, status.retention.holder.name) == (0, backup.url("one"))
     assert status.disk.is_filling
+
+
+@pytest.fixture
+def stored(tmp_path, monkeypatch):
+    """Return a backup whose archiver has ended, a position in its two stores, and a later one to which they reach."""
+    backup = Backup(tmp_path)
+    monkeypatch.setattr(Admin.__init__, "__defaults__", (backup.cluster.environment,))
+    backup.start("one", "two")
+    at = backup.publish()
+    fill(backup, ROOM // 8)
+    floor = backup.cluster.end_segment()
+    for store in ("one", "two"):
+        backup.wait_for_hold(store, floor)
+    backup.program.kill()
+    return backup, at, floor
+
+
+def trim(floor, *options):
+    return shell.run(["sequencer", "trim", str(floor), "--node", ADMIN_ADDRESS, *options])
+
+
+@pytest.mark.parametrize("harm", [damage, truncate, empty, Path.unlink])
+@pytest.mark.parametrize("named", [["two"], ["one", "two"]])
+def test_a_manual_trim_keeps_log_that_a_store_has_lost_until_the_advised_repair(stored, harm, named):
+    backup, at, floor = stored
+    stores = [word for name in named for word in ("--store", backup.url(name))]
+    harm(backup.path("two", at))
+    refusal = trim(floor, *stores)
+    assert refusal.is_refused and backup.cluster.status().retention.floor == 0
+    (advised,) = shell.quoted_commands(refusal.text)
+    assert shell.run(advised).code == 0
+    assert trim(floor, *stores).code == 0
+    assert backup.cluster.status().retention.floor == floor and backup.has_all("two", floor)
+
+
+@pytest.mark.parametrize("named", [[], ["other"]])
+def test_a_manual_trim_needs_a_store_of_the_backup_or_consent(stored, named):
+    backup, _, floor = stored
+    stores = [word for name in named for word in ("--store", backup.url(name))]
+    refusal = trim(floor, *stores)
+    assert refusal.is_refused and backup.url("one") in refusal.text
+    assert backup.cluster.status().retention.floor == 0
+    assert trim(floor, *stores, "--unchecked").code == 0 and backup.cluster.status().retention.floor == floor
 
 
 def pass_hour(backup):
