@@ -1,6 +1,7 @@
 """The real queries of an HTTP gateway, in virtual time, against a model of a leader and of replicas that lag."""
 
 import asyncio
+import itertools
 import random
 from collections import Counter
 
@@ -17,10 +18,11 @@ TIMEOUT_S, PLACES = 10.0, 32
 class Service:
     """The position of the log is the time in microseconds. Each query finds a replica with a lag of its own."""
 
-    def __init__(self, seed, *, lag_s=0.0, work_s=0.0, failing=0.0):
+    def __init__(self, seed, *, lag_s=0.0, work_s=0.0, failing=0.0, gateways=1):
         self.dice = random.Random(seed)  # noqa: S311  # repeatable
         self.lag_s, self.work_s, self.failing = lag_s, work_s, failing
-        self.queries, self.places, self.core = Queries(TIMEOUT_S), asyncio.Semaphore(PLACES), asyncio.Lock()
+        self.gateways = itertools.cycle([Queries(TIMEOUT_S) for _ in range(gateways)])
+        self.places, self.core = asyncio.Semaphore(PLACES), asyncio.Lock()
         self.ends = Counter()
 
     @staticmethod
@@ -41,7 +43,7 @@ class Service:
     async def ask(self, caller):
         arrived = self.commit()
         try:
-            answer = await self.queries.ask(self.send, caller)
+            answer = await next(self.gateways).ask(self.send, caller)
         except (Refusal, TimeoutError, SequencerError) as error:
             self.ends[caller, type(error)] += 1
         else:
@@ -60,15 +62,19 @@ class Service:
         return self.ends
 
 
-def play(seed, seconds, rates, *, leaving=0.0, **service):
-    async def run():
-        return await Service(seed, **service).offer(seconds, rates, leaving=leaving)
-
+def run_virtually(run):
     loop = VirtualLoop()
     try:
         return loop.run_until_complete(run())
     finally:
         loop.close()
+
+
+def play(seed, seconds, rates, *, leaving=0.0, **service):
+    async def run():
+        return await Service(seed, **service).offer(seconds, rates, leaving=leaving)
+
+    return run_virtually(run)
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -83,9 +89,24 @@ def test_a_backlog_of_commands_costs_no_query(seed):
     assert {end for _, end in ends} == {RawAnswer}
 
 
+@pytest.mark.parametrize("gateways", [1, 2, 3])
 @pytest.mark.parametrize("seed", range(6))
-def test_heavy_queries_cost_neither_the_capacity_nor_a_light_caller(seed):
+def test_heavy_queries_cost_neither_the_capacity_nor_a_light_caller(seed, gateways):
     capacity = (25, 100)[seed % 2]
-    ends = play(seed, 30, {"heavy": 3 * capacity, "light": 1}, work_s=1 / capacity)
+    ends = play(seed, 30, {"heavy": 3 * capacity, "light": 1}, work_s=1 / capacity, gateways=gateways)
     assert ends.keys() == {("heavy", RawAnswer), ("heavy", Refusal), ("light", RawAnswer)}
     assert ends["heavy", RawAnswer] >= 0.9 * 30 * capacity
+
+
+def test_a_backlog_of_commands_costs_no_query_after_too_many_queries():
+    async def run():
+        service = Service(0, work_s=0.04)
+
+        def recover():
+            service.work_s, service.lag_s = 0.0, 3
+
+        asyncio.get_running_loop().call_later(15, recover)
+        asyncio.get_running_loop().call_later(25, service.ends.clear)
+        return await service.offer(45, {"ann": 75})
+
+    assert run_virtually(run).keys() == {("ann", RawAnswer)}

@@ -6,6 +6,7 @@ waiting. So while the service is behind, queries form a *group*:
 1. The first of them waits a moment, and then asks for the latest state.
 2. The others ask for a state at least as new as that answer's, which a replica already has.
 3. If they must wait all the same, the queries are too many, and new ones are shed like calls (`client/_overload.py`).
+   For a while, the wait for a group then counts too, because the other queries cause it.
 
 Invariant: the first query of a group is sent after the last one has arrived. So each answer comes from a state that
 includes all messages which were acknowledged before its query arrived.
@@ -26,6 +27,8 @@ _FEW: Final = 4
 """Groups form while more than this many queries for the latest state wait, the oldest one for `_SLOW_S`."""
 _GROUPS: Final = 8
 """A group stays open for this part of the oldest query's wait, so about this many groups wait at the leader."""
+_CROWDED_SHARE: Final = 0.1
+"""Queries are too many if one waits this share of the timeout for a state that a replica already has."""
 _WAITING, _ENDED = 1, 0
 """Stand for the positions of a `Backlog`: a service has reached a query when that has ended."""
 
@@ -42,6 +45,7 @@ class Queries:
         self._backlog, self._looked_s = Backlog(), 0.0
         self._sent_s: dict[int, float] = {}
         """When each waiting query for the latest state was sent, the oldest first."""
+        self._crowded_until_s = 0.0
         self._group: asyncio.Future[Position | None] | None = None
 
     async def ask(self, ask: Ask, caller: str) -> RawAnswer:
@@ -58,7 +62,7 @@ class Queries:
             backlog.look(_ENDED, 0, now_s)
         if backlog.excess_wait_s(caller, self._timeout_s):
             raise Refusal("overloaded", "The service is behind. Repeat the query, later.")
-        backlog.add(number, caller)
+        backlog.add(number, caller, _WAITING if now_s < self._crowded_until_s else None)
         try:
             return await self._ask(ask, number, now_s + self._timeout_s)
         finally:
@@ -70,7 +74,11 @@ class Queries:
                 position = await asyncio.shield(group)
             if position is not None:
                 self._backlog.place(number, _WAITING)
-                return await ask(position, self._left_s(until_s))
+                sent_s = self._now()
+                answer = await ask(position, self._left_s(until_s))
+                if (waited_s := self._now() - sent_s) > _CROWDED_SHARE * self._timeout_s:
+                    self._crowded_until_s = self._now() + waited_s
+                return answer
         position = None
         try:
             waited_s = self._now() - next(iter(self._sent_s.values())) if len(self._sent_s) > _FEW else 0.0
