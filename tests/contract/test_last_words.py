@@ -52,6 +52,13 @@ def test_a_replica_names_its_code_and_ends_with_the_sentence_that_released_opera
     assert pod.last_error.startswith("No state machine handles")
 
 
+def last_words_of_door(folder):
+    with socket.create_server(("127.0.0.1", 0)) as node:
+        place = "--connect", f"127.0.0.1:{node.getsockname()[1]}", "--cluster", uuid4(), "--state", folder
+        words = "gateway", "run", "crashing:Door", "--group", "door", "--name", "east", *place
+        return "\n".join(last_words(*words, PYTHONPATH=str(folder)))
+
+
 @pytest.mark.parametrize("depth", [0, 40])
 def test_a_crash_names_class_and_line_but_no_value(tmp_path, depth):
     calls = "".join(f"def f{at}(): f{at + 1}()\n" for at in range(depth))
@@ -62,10 +69,7 @@ def test_a_crash_names_class_and_line_but_no_value(tmp_path, depth):
         "class Door(Gateway):\n"
         "    def __init__(self, config=None): f0()\n"
     )
-    with socket.create_server(("127.0.0.1", 0)) as node:
-        place = "--connect", f"127.0.0.1:{node.getsockname()[1]}", "--cluster", uuid4(), "--state", tmp_path
-        words = "gateway", "run", "crashing:Door", "--group", "door", "--name", "east", *place
-        written = "\n".join(last_words(*words, PYTHONPATH=str(tmp_path)))
+    written = last_words_of_door(tmp_path)
     # The kubelet keeps only the end.
     pod = crashed(written[-2048:])
     assert "MARKED" in written and "MARKED" not in repr(pod)
@@ -73,6 +77,27 @@ def test_a_crash_names_class_and_line_but_no_value(tmp_path, depth):
     # An image of release 0.4.0 ends with the text.
     released = crashed(written.rpartition("\n")[0][-2048:])
     assert "MARKED" not in repr(released) and "LookupError: «…»" in released.trouble
+
+
+@pytest.mark.parametrize(
+    ("ending", "name"),
+    [
+        ("raise ExceptionGroup('tasks', [KeyError(value)])", "ExceptionGroup"),
+        ("sys.exit(value)", "SystemExit"),
+        ("print(value, file=sys.stderr); sys.exit(1)", "SystemExit"),
+    ],
+)
+def test_an_end_without_a_plain_traceback_also_names_its_line_but_no_value(tmp_path, ending, name):
+    (tmp_path / "crashing.py").write_text(
+        "import sys\n"
+        "from sequencer.gateway import Gateway\n"
+        "class Door(Gateway):\n"
+        f"    def __init__(self, value='marked'.upper()): {ending}\n"
+    )
+    written = last_words_of_door(tmp_path)
+    pod = crashed(written[-2048:])
+    assert "MARKED" in written and "MARKED" not in repr(pod)
+    assert f"{name} in crashing.py, line 4" in pod.trouble
 
 
 @pytest.mark.parametrize(

@@ -38,8 +38,8 @@ _LACKS_OBJECT: Final = "CreateContainerConfigError"
 """The Secret or ConfigMap may come with the same apply."""
 _CRASH = re.compile(r'(.*^ +File "[^\n]*\n(?: {3}[^\n]*\n)* *[\w.]+): .*', re.MULTILINE | re.DOTALL)
 """A traceback up to the class of its exception, which our programs indent, and then the text of that."""
-_CRASH_NOTE = re.compile(r"^ *The process has failed with .*\Z", re.MULTILINE)
-"""The last line of a crash, without any value. Images of release 0.4.0 lack it."""
+_CRASH_NOTE = re.compile(r"^[ |]*(The process has failed with .*)", re.MULTILINE)
+"""Names a crash without any value. The members of an exception group may follow it. Images of 0.4.0 lack it."""
 _FAILURE = re.compile(r'\bends_with(?:=|": ")(\w+)(?:"})?$', re.MULTILINE)
 """Last field of the record that a failing member, replica, gateway or reader logs, in either format."""
 _TROUBLE_MAX: Final = 1500
@@ -236,9 +236,10 @@ def _said(ended: JsonObject) -> str:
     said: str = without_values(re.sub("^[^«]*»", "«…»", ended.get("message") or "")).strip()
     # A traceback in front of the record of the failure is that of an earlier warning.
     end = max((one.end() for one in _FAILURE.finditer(said)), default=0)
-    if (crash := _CRASH.match(said[end:])) is None:
-        return said
-    return "\n".join([f"{said[:end]}{crash[1]}: «…»", *_CRASH_NOTE.findall(said)])
+    if note := _CRASH_NOTE.search(said, end):
+        return f"{said[:end]}\n{note[1]}"
+    crash = _CRASH.match(said[end:])
+    return said if crash is None else f"{said[:end]}{crash[1]}: «…»"
 
 
 def _rejects_standby(container: JsonObject) -> bool:

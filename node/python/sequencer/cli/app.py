@@ -119,7 +119,11 @@ def run_app(
         try:
             app(arguments, prog_name=name)
         except SystemExit as end:
-            code = end.code if isinstance(end.code, int) else ExitCode.OK
+            if not isinstance(end.code, int | None):
+                # The user's code has called `sys.exit` with a text.
+                print_note(str(end.code))
+                return ExitCode.FAILED
+            code = end.code or ExitCode.OK
             # `typer` exits while it handles the error of its parser.
             report_wrong_usage(end.__context__, sys.argv[1:] if arguments is None else arguments)
         sys.stdout.flush()

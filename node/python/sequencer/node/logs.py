@@ -151,10 +151,14 @@ def _formatter(who: Mapping[str, object], stream: TextIO) -> LineFormatter:
 def logging_failure() -> Iterator[None]:
     """In a pod, log the code of the error that ends the process. Kubernetes passes the last lines to the operator.
 
-    The operator shows the very last line in a condition. So a traceback ends with a note that has no value in it.
+    The operator shows the very last line in a condition. So a crash gets a note instead, which has no value in it.
     """
     try:
         yield
+    except SystemExit as end:
+        if end.code and "KUBERNETES_SERVICE_HOST" in os.environ:
+            sys.stderr.write(f"{_crash_note(end)}\n")
+        raise
     except Exception as error:
         if "KUBERNETES_SERVICE_HOST" in os.environ:
             code = problem_of(error).code if isinstance(error, SequencerError) else class_code(type(error))
@@ -167,10 +171,12 @@ def logging_failure() -> Iterator[None]:
             )
             sys.stderr.write(f"{formatter.format(record)}\n")
             if not isinstance(error, SequencerError):
-                error.add_note(
-                    f"The process has failed with {locate_exception(error)}; its log has the text."
-                )
+                error.add_note(_crash_note(error))
         raise
+
+
+def _crash_note(error: BaseException) -> str:
+    return f"The process has failed with {locate_exception(error)}; its log has the text."
 
 
 def set_level(level: LogLevel) -> None:
