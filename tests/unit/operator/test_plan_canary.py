@@ -98,6 +98,15 @@ def test_unmet_conditions_are_shown_and_prevent_the_promotion(report: CanaryFact
     assert switches(facts) == []
 
 
+def test_a_version_that_has_failed_at_a_difference_names_the_next_step() -> None:
+    report = replace(
+        GOOD, state="failed", unmet=("it differs",), difference="At position 80, Transfer fails."
+    )
+    said = condition(trying(report), "Canary").message.partition(report.difference)[2]
+    assert "`kubectl sequencer service canary diff till " in said
+    assert "spec.canary.expected" in said
+
+
 def test_a_good_version_waits_for_the_approval_of_exactly_this_canary() -> None:
     facts = trying()
     status = judge_service(facts)

@@ -217,7 +217,13 @@ def _describe(facts: ServiceFacts, canary: CanaryStatus) -> str:
             text = f"{what}, and is not ready: {why}."
             if not set(canary.lost) <= set(facts.spec.canary.may_lose):
                 text += " To accept a loss, list it in spec.canary.mayLose."
-            return f"{text} {canary.difference}".rstrip()
+            text = f"{text} {canary.difference}".rstrip()
+            if canary.phase == "Failed" and canary.difference:
+                text += service_step(facts, " {command} shows the values.", "service canary diff")
+                text += (
+                    " Correct the code, declare an intended difference in spec.canary.expected, or revert."
+                )
+            return text
 
 
 def _problem(facts: ServiceFacts) -> tuple[str, str] | None:
