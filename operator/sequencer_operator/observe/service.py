@@ -26,6 +26,7 @@ from sequencer_operator.plan.names import (
     FOLLOWS_LABEL,
     PART_LABEL,
     SERVICE_LABEL,
+    VERSION_LABEL,
     credentials_name,
     digest,
     members_name,
@@ -44,6 +45,7 @@ from sequencer_operator.plan.permissions import (
 from sequencer_operator.plan.service.command import METRICS_PORT
 from sequencer_operator.plan.service.drills import open_drill
 from sequencer_operator.plan.service.first_start import first_finalization_by
+from sequencer_operator.plan.service.image_canary import canary_name
 from sequencer_operator.plan.service.network_policy import is_guarded, policy_name
 from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import all_references
@@ -115,6 +117,8 @@ async def observe_service(
     if cluster is not None and identity is not None and facts.outdated_at is not None:
         facts = replace(facts, finalization_by=first_finalization_by(cluster, identity, facts.outdated_at))
     facts = replace(facts, references=await read_references(api, namespace, all_references(facts), secret))
+    if facts.canary_pods or facts.others:
+        facts = replace(facts, pending_neighbours=await read_pending_neighbours(api, namespace, name))
     if job := open_drill(facts):
         drills = await api.list("Pod", namespace, labels=f"job-name={job}")
         facts = replace(facts, drill_pod=next(map(pod_facts, drills), None))
@@ -177,6 +181,31 @@ async def observe_service(
         if any(report.newer for report in reports if report is not None):
             facts = replace(facts, readers=await _read_readers(api, admin, channel, facts))
     return ObservedService(facts, token, endpoints, client)
+
+
+async def read_pending_neighbours(api: KubeApi, namespace: str, service: str) -> tuple[PodFacts, ...]:
+    """Read the pending pods to which the trial of a service gives its room. Two trials would evict each other."""
+    if not (pods := await api.list("Pod", namespace, fields="status.phase=Pending")):
+        return ()
+    active = {
+        one["metadata"]["name"]: (one.get("status") or {}).get("active") or {}
+        for one in await api.list("StateMachineService", namespace)
+    }
+
+    def goes_first(metadata: JsonObject) -> bool:
+        name, labels = metadata["name"], metadata.get("labels") or {}
+        if (part := labels.get(PART_LABEL)) != "replica":
+            return part in {"member", "backup"}
+        owner = labels.get(SERVICE_LABEL, "")
+        if owner == service or owner not in active or name.rpartition("-")[0] == canary_name(owner):
+            return False
+        # The pods of the first version have no such label.
+        return labels.get(VERSION_LABEL) in {
+            None,
+            str(active[owner].get("runBy") or active[owner].get("version")),
+        }
+
+    return tuple(pod_facts(one) for one in pods if goes_first(one["metadata"]))
 
 
 def _has_claim(pod: JsonObject) -> bool:

@@ -117,6 +117,8 @@ class ServiceFacts:
     """Secrets and ConfigMaps that the replicas of any version read."""
     read_at: datetime | None = None
     """End of the observation, which has begun at `now`; None if it has taken no time."""
+    pending_neighbours: tuple[PodFacts, ...] = ()
+    """Pending members, archivers and active replicas of other services in the namespace; only read during a trial."""
     is_guarded: bool | None = None
     """Whether a NetworkPolicy of somebody else selects one of its pods; None while it has no pod."""
     replaces_lost: bool = False

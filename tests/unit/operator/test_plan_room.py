@@ -1,9 +1,11 @@
 """A pod on trial makes way for an active replica."""
 
+import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sequencer_operator.observe.service import read_pending_neighbours
 from sequencer_operator.plan import plan_service
 from sequencer_operator.plan.actions import DeletePod, Reason
 from support.operator.till import Till
@@ -51,6 +53,40 @@ def test_one_pod_at_a_time_makes_way():
 )
 def test_other_pods_stay(facts):
     assert making_way(facts) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "labels", "gets_room"),
+    [
+        ("main-1-0", {"part": "member"}, True),
+        ("main-backup-0", {"part": "backup"}, True),
+        ("report-0", {"part": "replica", "service": "report"}, True),
+        ("risk-v2-64", {"part": "replica", "service": "risk", "version": "2"}, True),
+        ("risk-v3-128", {"part": "replica", "service": "risk", "version": "3"}, False),
+        ("report-canary-0", {"part": "replica", "service": "report"}, False),
+        ("risk-drill-1", {"part": "drill"}, False),
+        ("foreign", {}, False),
+    ],
+)
+def test_a_trial_makes_way_for_the_active_pods_of_others(name, labels, gets_room):
+    facts = crowded(trouble="")
+    refusal = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": FULL}
+    metadata = {"name": name, "uid": "u", "creationTimestamp": facts.now.isoformat()}
+    metadata["labels"] = {f"sequencer.dev/{key}": value for key, value in labels.items()}
+    objects = {
+        "Pod": [{"metadata": metadata, "status": {"phase": "Pending", "conditions": [refusal]}}],
+        "StateMachineService": [
+            {"metadata": {"name": "report"}},
+            {"metadata": {"name": "risk"}, "status": {"active": {"version": 2}}},
+        ],
+    }
+
+    class Api:
+        async def list(self, kind, namespace, fields=""):
+            return objects[kind]
+
+    pending = asyncio.run(read_pending_neighbours(Api(), "trading", "till"))
+    assert making_way(replace(facts, pending_neighbours=pending)) == ["till-v2-64"] * gets_room
 
 
 @pytest.mark.parametrize(("version", "trial"), [(2, {"till-v2-64", "till-v2-65"}), (1, {"till-canary-0"})])

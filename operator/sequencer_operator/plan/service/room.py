@@ -1,5 +1,7 @@
 """Gives the room of pods on trial to an active replica that fits on no Kubernetes node, or into no quota.
 
+On nodes, they also make way for the members, the archiver and the active replicas of other services in the namespace.
+
 A priority class cannot do this: the pods of a new version keep their priority when they take over.
 
 On nodes, only a pod that is older than the waiting replica goes. Its successor is younger, and so queues behind that
@@ -26,7 +28,7 @@ def with_room(facts: ServiceFacts, plan: list[Action]) -> list[Action]:
         return plan
     sets, pods = _on_trial(facts)
     if active.set is None or not Wording.QUOTA_EXCEEDED.pattern.search(active.set.refused):
-        return _plan_eviction(active, pods) + plan
+        return _plan_eviction((*active.pods, *facts.pending_neighbours), pods) + plan
     names, body = {one.name for one in sets}, {"spec": {"replicas": 0}}
     emptied: list[Action] = [
         PatchObject(kind="StatefulSet", name=one.name, body=body, reason=Reason.NO_ROOM)
@@ -53,13 +55,11 @@ def _on_trial(facts: ServiceFacts) -> tuple[list[SetFacts], list[PodFacts]]:
     return [held for held, _ in found if held is not None], [pod for _, pods in found for pod in pods]
 
 
-def _plan_eviction(active: ServiceFacts, on_trial: list[PodFacts]) -> list[Action]:
-    """Delete at most one pod on trial for a replica that waits for a Kubernetes node."""
+def _plan_eviction(active: tuple[PodFacts, ...], on_trial: list[PodFacts]) -> list[Action]:
+    """Delete at most one pod on trial for an active one that waits for a Kubernetes node."""
     if any(pod.is_deleting for pod in on_trial):
         return []
-    waiting = [
-        pod for pod in active.pods if Wording.NO_ROOM.pattern.search(pod.trouble) and not pod.kube_node
-    ]
+    waiting = [pod for pod in active if Wording.NO_ROOM.pattern.search(pod.trouble) and not pod.kube_node]
     for pod in on_trial:
         if pod.kube_node and not all(one.is_older(pod.created_at) for one in waiting):
             return [DeletePod(name=pod.name, uid=pod.uid, member=None, reason=Reason.NO_ROOM)]
