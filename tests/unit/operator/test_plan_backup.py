@@ -151,3 +151,11 @@ def test_an_upgrade_is_not_finalized_while_an_older_pod_copies_the_log():
     assert len(plan_finalization(facts, facts.identity, health)) == 1
     old = PodFacts(name="main-backup-0", uid="1", template="of the previous image")
     assert plan_finalization(replace(facts, backup_pod=old), facts.identity, health) == []
+
+
+def test_an_archiver_that_stays_on_a_dead_node_has_a_next_step():
+    facts = settled(backup=BACKUP).facts()
+    pod = PodFacts(name="main-backup-0", uid="1", template="", kube_node="node1", is_deleting=True)
+    status = judge_cluster(replace(facts, backup=None, backup_pod=pod))
+    (said,) = (one.message for one in status.conditions if one.type == "Archiving")
+    assert "node node1" in said and "`kubectl delete pod main-backup-0 --force " in said
