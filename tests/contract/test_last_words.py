@@ -10,6 +10,9 @@ import sys
 from uuid import uuid4
 
 import pytest
+import typer
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import FailedError
 from sequencer.local.setup import config_path
 from sequencer.service._divergence import changed_code_error, own_error, taken_over_error
 from sequencer.state_machine import Diverged, Divergence
@@ -98,6 +101,25 @@ def test_an_end_without_a_plain_traceback_also_names_its_line_but_no_value(tmp_p
     pod = crashed(written[-2048:])
     assert "MARKED" in written and "MARKED" not in repr(pod)
     assert f"{name} in crashing.py, line 4" in pod.trouble
+
+
+@pytest.mark.parametrize(
+    ("error", "code", "last"),
+    [
+        (FailedError("The key «MARKED» is wrong."), "failed", "The key «…» is wrong."),
+        (KeyError("MARKED"), "failed", "The process has failed with KeyError in last_words.py"),
+        (typer.Exit(ExitCode.DIFFERENT), "failed", "The replay has found a difference."),
+        (SystemExit("MARKED"), "", "The process has failed with SystemExit in last_words.py"),
+        (KeyboardInterrupt(), "", "The process has ended abruptly"),
+    ],
+)
+def test_the_status_of_a_pod_gets_no_line_of_the_log(tmp_path, monkeypatch, error, code, last):
+    (file := tmp_path / "termination-log").touch()
+    monkeypatch.setattr("sequencer.cli.last_words._TERMINATION_MESSAGE", file)
+    record_of(error)
+    pod = crashed(message := file.read_text())
+    assert "MARKED" not in message
+    assert pod.trouble_code == code and pod.last_error.startswith(last)
 
 
 @pytest.mark.parametrize(

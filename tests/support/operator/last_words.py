@@ -6,7 +6,7 @@ from contextlib import redirect_stderr, suppress
 from dataclasses import replace
 from unittest.mock import patch
 
-from sequencer.node.logs import logging_failure
+from sequencer.cli.last_words import logging_failure
 from sequencer_operator.observe.objects import pod_facts
 from support.operator.versions import LOG, among, running
 

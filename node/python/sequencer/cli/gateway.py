@@ -12,12 +12,13 @@ from sequencer._project import (
 )
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
+from sequencer.cli.last_words import logging_failure
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import Commands, RunByDefault, StdinOption
 from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.cli.secondary_option import SecondaryOption, wait_at_secondary
-from sequencer.node.logs import LogLevel, logging_failure, start_logging
+from sequencer.node.logs import LogLevel, start_logging
 
 _MIB = 1 << 20
 

@@ -8,9 +8,10 @@ import typer
 
 from sequencer._project import listed_http_gateway, require_project
 from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.last_words import logging_failure
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
-from sequencer.node.logs import LogLevel, logging_failure, start_logging
+from sequencer.node.logs import LogLevel, start_logging
 
 
 @logging_failure()

@@ -20,6 +20,7 @@ from sequencer.cli.backup.restore_options import (
 )
 from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid
 from sequencer.cli.connection import secret_warning
+from sequencer.cli.last_words import logging_failure
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import StdinOption
@@ -27,7 +28,7 @@ from sequencer.cli.secondary_option import SecondaryOption
 from sequencer.errors import ConfigError, FailedError
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_file import above_eviction, read_config
-from sequencer.node.logs import LogLevel, logging_failure, start_logging
+from sequencer.node.logs import LogLevel, start_logging
 from sequencer.node.native import init_node, is_initialised
 
 _LOG = logging.getLogger(__name__)

@@ -12,15 +12,11 @@ import re
 import sys
 import time
 import traceback
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Final, TextIO
 
-from sequencer._problems import class_code, problem_of
 from sequencer._text._printable import printable, printable_lines
-from sequencer._text._quotes import locate_exception
-from sequencer.errors import SequencerError
 
 _PAIR: Final = re.compile(r'([\w.-]+)=("(?:[^"\\]|\\.)*"|\S*)(?: |$)')
 
@@ -147,36 +143,13 @@ def _formatter(who: Mapping[str, object], stream: TextIO) -> LineFormatter:
     return JsonFormatter(who) if is_json else LineFormatter(who, is_terminal=stream.isatty())
 
 
-@contextmanager
-def logging_failure() -> Iterator[None]:
-    """In a pod, log the code of the error that ends the process. Kubernetes passes the last lines to the operator.
-
-    The operator shows the very last line in a condition. So a crash gets a note instead, which has no value in it.
-    """
-    try:
-        yield
-    except SystemExit as end:
-        if end.code and "KUBERNETES_SERVICE_HOST" in os.environ:
-            sys.stderr.write(f"{_crash_note(end)}\n")
-        raise
-    except Exception as error:
-        if "KUBERNETES_SERVICE_HOST" in os.environ:
-            code = problem_of(error).code if isinstance(error, SequencerError) else class_code(type(error))
-            fields = {"name": __name__, "levelname": "ERROR", "msg": "the process fails"}
-            record = logging.makeLogRecord({**fields, "facts": {"ends_with": code}})
-            # Logging may not have started yet, or the user's code may have changed it.
-            used = (one.formatter for one in logging.getLogger().handlers)
-            formatter = next(
-                (one for one in used if isinstance(one, LineFormatter)), _formatter({}, sys.stderr)
-            )
-            sys.stderr.write(f"{formatter.format(record)}\n")
-            if not isinstance(error, SequencerError):
-                error.add_note(_crash_note(error))
-        raise
-
-
-def _crash_note(error: BaseException) -> str:
-    return f"The process has failed with {locate_exception(error)}; its log has the text."
+def format_error(message: str, facts: Mapping[str, object]) -> str:
+    """Return the line of an error, also if logging has not started yet, or the user's code has changed it."""
+    record = logging.makeLogRecord({"name": __name__, "levelname": "ERROR", "msg": message, "facts": facts})
+    used = (one.formatter for one in logging.getLogger().handlers)
+    return next((one for one in used if isinstance(one, LineFormatter)), _formatter({}, sys.stderr)).format(
+        record
+    )
 
 
 def set_level(level: LogLevel) -> None:

@@ -11,6 +11,7 @@ from sequencer._project import (
 )
 from sequencer.cli.backup.stores import open_stores, source_cluster
 from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.last_words import logging_failure
 from sequencer.cli.old_spellings import OldFlag, old_option, without_variable
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.progress import byte_progress
@@ -20,6 +21,7 @@ from sequencer.cli.service.options import PreviousOption, policy_of
 from sequencer.hosting.garbage_collection import collect_rarely
 
 
+@logging_failure()
 def drill(
     options: ConnectionOptions,
     machines: MachinesArgument,

@@ -10,11 +10,12 @@ from sequencer._project import (
     listed_entry,
 )
 from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.last_words import logging_failure
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.secondary_option import SecondaryOption, wait_at_secondary
 from sequencer.errors import ConfigError
-from sequencer.node.logs import LogLevel, logging_failure, start_logging
+from sequencer.node.logs import LogLevel, start_logging
 
 
 @logging_failure()

@@ -12,13 +12,14 @@ from sequencer._project import (
     service_with,
 )
 from sequencer.admin import Admin
+from sequencer.cli.last_words import logging_failure
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.secondary_option import SecondaryOption, wait_at_secondary
 from sequencer.cli.service.options import PreviousOption, ServiceOptions, name_of, policy_of
 from sequencer.cli.service.selection import check_not_listed_otherwise, registered_name, service_entry
 from sequencer.node.config import Idle
-from sequencer.node.logs import LogLevel, logging_failure, start_logging
+from sequencer.node.logs import LogLevel, start_logging
 from sequencer.types import service_id
 
 _LOG = logging.getLogger(__name__)
