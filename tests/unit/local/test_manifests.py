@@ -190,12 +190,13 @@ def test_a_rate_sizes_memory_and_volumes_unless_a_table_does(printed):
     add("cluster", "backup = false")
     assert "resources" not in specs(printed().out)["cash-book"]
     edit("rate = 1", "rate = 100\nresources.cpu = 1")
-    found = specs((said := printed()).out)
+    assert 'state = {type = "Claim", size = "65Gi"}' in printed(code=ExitCode.CONFIGURATION).err
+    edit("rate = 100", "rate = 100\nstate = {type = 'Claim', size = '65Gi'}")
+    found = specs(printed().out)
     assert (found["cash-book"]["resources"], found["main"]) == (
         {"cpu": 1, "memory": "11Gi"},
         {"storage": {"size": "57Gi"}},
     )
-    expect(said.err)
     edit("resources.cpu = 1", "resources.memory = '30Gi'")
     edit("backup = false", "backup = false\nstorage.type = 'Host'")
     found = specs(printed().out)
@@ -207,7 +208,7 @@ def test_a_rate_sizes_memory_and_volumes_unless_a_table_does(printed):
 
 def test_a_rate_without_a_cluster_table_names_the_volume_and_the_backup(printed):
     assert "spec.backup" not in printed().err
-    edit("rate = 1", "rate = 100")
+    edit("rate = 1", "rate = 100\nstate.type = 'Ephemeral'")
     said = printed()
     assert "main" not in specs(said.out) and "spec.backup" in said.err and "57Gi" in said.err
 

@@ -22,16 +22,22 @@ _DEFAULT_VOLUME_GIB: Final = 50
 _GIB: Final = 1 << 30
 
 
-def service_sizes(entry: Entry, machines: Machines, notes: list[str]) -> dict[str, object]:
-    """Return the fields that give the replicas of a service room for the keys of its requests."""
+def service_sizes(entry: Entry, machines: Machines) -> dict[str, object]:
+    """Return the fields that give the replicas of a service room for the keys of its requests.
+
+    Raises:
+        ConfigError: Its snapshots need volumes. The table must state them, because a running service cannot get any.
+    """
     lifetimes_ns = [once.keep_ns for one in python_machines(machines) for once in one._spec.once.values()]
     keep_s = max(lifetimes_ns, default=0) / 1e9
     keys_gib = _rate(entry) * (keep_s + min(keep_s, KEYS_COPIED_S)) * KEY_BYTES / _GIB
     resources: dict[str, Any] = entry.read("resources", dict[str, Any], {})
     if keys_gib > 1 and "state" not in entry.table:
-        notes.append(
-            f"The snapshots of {entry.name} would fill the disks of the Kubernetes nodes. Add state = {{type = "
-            f'"Claim", size = "{math.ceil(6 * keys_gib)}Gi"}} to its table in {PROJECT_FILE}.'
+        size = f"{math.ceil(6 * keys_gib)}Gi"
+        raise entry.error(
+            f'at this rate, snapshots take {size} on the disks of the Kubernetes nodes. Add state = {{type = "Claim", '
+            f'size = "{size}"}}. A deployed service cannot change its state: if it has no claim, add state.type = '
+            '"Ephemeral", and give the nodes that much room.'
         )
     # The default of 512Mi has room for this much.
     if keys_gib <= 0.25 or "memory" in resources:

@@ -243,7 +243,7 @@ def _machine_fields(
     return {
         "version": entry.version,
         "clientSchemas": [Commented(schema, names.get(schema, "")) for schema in choice.chosen],
-        **service_sizes(entry, machines, notes),
+        **service_sizes(entry, machines),
     }
 
 
