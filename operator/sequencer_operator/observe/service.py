@@ -1,6 +1,7 @@
 """Reads the current state of a service."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
@@ -52,6 +53,7 @@ from sequencer_operator.plan.service.rollout import all_references
 from sequencer_operator.plan.service.verdicts import as_query, canary_gates
 from sequencer_operator.plan.service_facts import ServiceFacts
 from sequencer_operator.plan.times import created_at
+from sequencer_operator.plan.wordings import Wording
 
 KINDS = ("StatefulSet", "Pod", "Service", "PodDisruptionBudget", "ConfigMap", "CronJob")
 
@@ -117,8 +119,12 @@ async def observe_service(
     if cluster is not None and identity is not None and facts.outdated_at is not None:
         facts = replace(facts, finalization_by=first_finalization_by(cluster, identity, facts.outdated_at))
     facts = replace(facts, references=await read_references(api, namespace, all_references(facts), secret))
-    if facts.canary_pods or facts.others:
-        facts = replace(facts, pending_neighbours=await read_pending_neighbours(api, namespace, name))
+    if facts.canary_set is not None or facts.others:
+        facts = replace(
+            facts,
+            pending_neighbours=await read_pending_neighbours(api, namespace, name),
+            refused_neighbour=await read_refused_neighbour(api, namespace, name),
+        )
     if job := open_drill(facts):
         drills = await api.list("Pod", namespace, labels=f"job-name={job}")
         facts = replace(facts, drill_pod=next(map(pod_facts, drills), None))
@@ -184,20 +190,46 @@ async def observe_service(
 
 
 async def read_pending_neighbours(api: KubeApi, namespace: str, service: str) -> tuple[PodFacts, ...]:
-    """Read the pending pods to which the trial of a service gives its room. Two trials would evict each other."""
+    """Read the pending pods to which the trial of a service gives its room."""
     if not (pods := await api.list("Pod", namespace, fields="status.phase=Pending")):
         return ()
+    goes_first = await _precedence(api, namespace, service)
+    return tuple(
+        pod_facts(one)
+        for one in pods
+        if goes_first(one["metadata"]["name"].rpartition("-")[0], one["metadata"].get("labels") or {})
+    )
+
+
+async def read_refused_neighbour(api: KubeApi, namespace: str, service: str) -> str:
+    """Return which StatefulSet needs the quota of a service's trial, with the refusal; empty if none does."""
+    lacking = [
+        one
+        for one in await api.list("StatefulSet", namespace)
+        if (one.get("status") or {}).get("replicas", 0) < one["spec"]["replicas"]
+    ]
+    if not lacking:
+        return ""
+    refused, goes_first = await read_refused_pods(api, namespace), await _precedence(api, namespace, service)
+    for one in lacking:
+        name, labels = one["metadata"]["name"], one["spec"]["template"]["metadata"].get("labels") or {}
+        if Wording.QUOTA_EXCEEDED.is_in(refused.get(name, "")) and goes_first(name, labels):
+            return f"{name} lacks a pod: {refused[name]}"
+    return ""
+
+
+async def _precedence(api: KubeApi, namespace: str, service: str) -> Callable[[str, JsonObject], bool]:
+    """Return whether the pods of a StatefulSet, with these labels, go first. Two trials would evict each other."""
     active = {
         one["metadata"]["name"]: (one.get("status") or {}).get("active") or {}
         for one in await api.list("StateMachineService", namespace)
     }
 
-    def goes_first(metadata: JsonObject) -> bool:
-        name, labels = metadata["name"], metadata.get("labels") or {}
+    def goes_first(name: str, labels: JsonObject) -> bool:
         if (part := labels.get(PART_LABEL)) != "replica":
             return part in {"member", "backup"}
         owner = labels.get(SERVICE_LABEL, "")
-        if owner == service or owner not in active or name.rpartition("-")[0] == canary_name(owner):
+        if owner == service or owner not in active or name == canary_name(owner):
             return False
         # The pods of the first version have no such label.
         return labels.get(VERSION_LABEL) in {
@@ -205,7 +237,7 @@ async def read_pending_neighbours(api: KubeApi, namespace: str, service: str) ->
             str(active[owner].get("runBy") or active[owner].get("version")),
         }
 
-    return tuple(pod_facts(one) for one in pods if goes_first(one["metadata"]))
+    return goes_first
 
 
 def _has_claim(pod: JsonObject) -> bool:

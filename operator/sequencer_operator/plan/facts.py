@@ -197,6 +197,13 @@ class PodFacts:
         """Return whether the pod may have started before a change. Kubernetes records whole seconds."""
         return change is not None and self.created_at is not None and self.created_at <= change
 
+    def describe_ending(self, namespace: str) -> str:
+        """Return the rest of a sentence about a pod that is being deleted. A StatefulSet waits for its node."""
+        return (
+            f"has not ended on Kubernetes node {self.kube_node}. If that node is powered off, "
+            f"`kubectl delete pod {self.name} --force --namespace {namespace}` starts it elsewhere"
+        )
+
     @property
     def trouble_code(self) -> str:
         """Code of the problem with which its process crashes again and again, or is unreachable; otherwise empty."""

@@ -119,6 +119,8 @@ class ServiceFacts:
     """End of the observation, which has begun at `now`; None if it has taken no time."""
     pending_neighbours: tuple[PodFacts, ...] = ()
     """Pending members, archivers and active replicas of other services in the namespace; only read during a trial."""
+    refused_neighbour: str = ""
+    """Names one of their StatefulSets that a quota refuses a pod, with that refusal."""
     is_guarded: bool | None = None
     """Whether a NetworkPolicy of somebody else selects one of its pods; None while it has no pod."""
     replaces_lost: bool = False

@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sequencer_operator.observe.service import read_pending_neighbours
+from sequencer_operator.observe.service import read_pending_neighbours, read_refused_neighbour
 from sequencer_operator.plan import plan_service
 from sequencer_operator.plan.actions import DeletePod, Reason
 from support.operator.till import Till
@@ -73,7 +73,11 @@ def test_a_trial_makes_way_for_the_active_pods_of_others(name, labels, gets_room
     refusal = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": FULL}
     metadata = {"name": name, "uid": "u", "creationTimestamp": facts.now.isoformat()}
     metadata["labels"] = {f"sequencer.dev/{key}": value for key, value in labels.items()}
+    held, spec = name.rpartition("-")[0], {"replicas": 1, "template": {"metadata": metadata}}
+    event = {"reason": "FailedCreate", "involvedObject": {"name": held}, "message": "exceeded quota: pods"}
     objects = {
+        "StatefulSet": [{"metadata": {"name": held}, "spec": spec}],
+        "Event": [event | {"metadata": {}}],
         "Pod": [{"metadata": metadata, "status": {"phase": "Pending", "conditions": [refusal]}}],
         "StateMachineService": [
             {"metadata": {"name": "report"}},
@@ -87,6 +91,28 @@ def test_a_trial_makes_way_for_the_active_pods_of_others(name, labels, gets_room
 
     pending = asyncio.run(read_pending_neighbours(Api(), "trading", "till"))
     assert making_way(replace(facts, pending_neighbours=pending)) == ["till-v2-64"] * gets_room
+
+    refusal = asyncio.run(read_refused_neighbour(Api(), "trading", "till"))
+    plan = plan_service(replace(facts, refused_neighbour=refusal))
+    assert [one.name for one in plan if one.reason is Reason.NO_ROOM] == ["till-v2"] * gets_room
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_trial_that_waits_for_the_quota_of_a_neighbour_names_it(version):
+    till = Till()
+    till.containers["bank:bad"] = {"state": {"waiting": {"reason": "ImagePullBackOff"}}}
+    till.apply(version, approval="Manual", image="bank:bad")
+    observe, refusal = till.facts, "risk lacks a pod: exceeded quota: pods"
+    till.facts = lambda: replace(observe(), refused_neighbour=refusal)
+    assert refusal in condition(till.settle().facts(), "Canary").message
+    assert {one["metadata"]["name"] for one in till.kube.all("pods")} == {"till-0", "till-1"}
+
+
+def test_a_replica_that_stays_on_a_dead_node_has_a_next_step():
+    facts = Till().facts()
+    gone = replace(facts.pods[0], is_ready=False, is_deleting=True, kube_node="node1")
+    said = condition(replace(facts, pods=(gone, *facts.pods[1:])), "Ready").message
+    assert "node node1" in said and "`kubectl delete pod till-0 --force " in said
 
 
 @pytest.mark.parametrize(("version", "trial"), [(2, {"till-v2-64", "till-v2-65"}), (1, {"till-canary-0"})])

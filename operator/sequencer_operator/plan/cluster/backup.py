@@ -271,11 +271,7 @@ def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
     if found is None:
         why = (pod.trouble or pod.killed if pod is not None else "") or "its pod does not answer yet"
         if pod is not None and pod.is_deleting:
-            # Kubernetes replaces no pod of a StatefulSet until its node confirms the end.
-            why = (
-                f"its pod has not ended on Kubernetes node {pod.kube_node}. If that node is powered off, "
-                f"`kubectl delete pod {pod.name} --force --namespace {facts.owner.namespace}` starts it elsewhere"
-            )
+            why = f"its pod {pod.describe_ending(facts.owner.namespace)}"
         yield Claim(
             "Archiving", False, "NotRunning", f"The log is not copied: {why}. The members keep it meanwhile."
         )

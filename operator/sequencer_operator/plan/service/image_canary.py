@@ -109,12 +109,10 @@ def image_canary_claim(asked: ServiceFacts) -> Claim | None:
 
 def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
     if pod is None:
-        for held in filter(None, (facts.set, facts.canary_set)):
-            if (advice := find_advice(held.refused, facts.owner.namespace)) is not None:
-                return (
-                    advice.reason,
-                    f"{held.name} lacks a pod: {held.refused.rstrip('.')}. {advice.next_step}",
-                )
+        own = (f"{held.name} lacks a pod: {held.refused}" for held in (facts.set, facts.canary_set) if held)
+        for refusal in (*own, facts.refused_neighbour):
+            if (advice := find_advice(refusal, facts.owner.namespace)) is not None:
+                return advice.reason, f"{refusal.rstrip('.')}. {advice.next_step}"
         look = f"`kubectl describe sts {canary_name(facts.owner.name)}`"
         return (
             "Starting",

@@ -389,6 +389,9 @@ def _claims(
     rest = f"; {said.rstrip('.')}. {next_steps}".rstrip(".") if troubles else ""
     if not is_updated and not troubles and len(ready) >= facts.spec.replicas:
         rest = ", but the replicas do not all match the resource yet"
+    for pod in facts.pods if is_updated else ():
+        if pod.is_deleting:
+            rest += f"; {pod.name} {pod.describe_ending(facts.owner.namespace)}"
     ref = facts.spec.cluster_ref
     if facts.awaits_permissions:
         rest += (

@@ -1,6 +1,6 @@
 """Gives the room of pods on trial to an active replica that fits on no Kubernetes node, or into no quota.
 
-On nodes, they also make way for the members, the archiver and the active replicas of other services in the namespace.
+They also make way for the members, the archiver and the active replicas of other services in the namespace.
 
 A priority class cannot do this: the pods of a new version keep their priority when they take over.
 
@@ -27,7 +27,7 @@ def with_room(facts: ServiceFacts, plan: list[Action]) -> list[Action]:
     if any(one.reason is Reason.PROMOTED for one in plan):
         return plan
     sets, pods = _on_trial(facts)
-    if active.set is None or not Wording.QUOTA_EXCEEDED.pattern.search(active.set.refused):
+    if not (facts.refused_neighbour or (active.set and Wording.QUOTA_EXCEEDED.is_in(active.set.refused))):
         return _plan_eviction((*active.pods, *facts.pending_neighbours), pods) + plan
     names, body = {one.name for one in sets}, {"spec": {"replicas": 0}}
     emptied: list[Action] = [

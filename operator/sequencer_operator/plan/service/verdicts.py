@@ -81,8 +81,8 @@ def unmet_by_pods(trial: ServiceFacts) -> list[str]:
         f"{pod.name}: {with_next_step(pod.trouble, pod.trouble_code)}" for pod in trial.pods if pod.trouble
     ]
     if (missing := trial.spec.replicas - len(trial.pods)) > 0:
-        refused = f": {trial.set.refused}" if trial.set is not None and trial.set.refused else ""
-        unmet.append(f"{missing} replicas have no pod yet{refused}")
+        refused = (trial.set and trial.set.refused) or trial.refused_neighbour
+        unmet.append(f"{missing} replicas have no pod yet{refused and f': {refused}'}")
     if replaced := [pod.name for pod in trial.pods if pod.template != template or pod.is_deleting]:
         unmet.append(f"{', '.join(replaced)} must be replaced first")
     elif len(image_ids(trial.pods)) > 1:
