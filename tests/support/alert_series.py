@@ -218,6 +218,7 @@ def healthy() -> dict[str, str]:
     )
     found[upkeep] = always(0)
     found[series("sequencer_backup_window_gaps", sequencer_cluster="main", store="s3://a")] = always(1)
+    found[series("sequencer_backup_damaged_objects", sequencer_cluster="main", store="s3://a")] = always(0)
     found[series("sequencer_operator_is_holder", pod="operator-a")] = always(1)
     for (kind, name), conditions in CONDITIONS.items():
         found[resource("unreconciled_seconds", kind, name)] = always(5)

@@ -211,7 +211,7 @@ async def serve(
     evidence = Evidence(opening, reserve_bytes=config.limits.reserve_bytes)
     watch = Watch(opening, evidence=evidence, on_status=known.note)
     collector = NodeCollector(
-        status=lambda: _status_or_none(watch),
+        status=lambda: _status_or_none(watch, _describe(config, None)),
         counters=lambda: {} if opening.secondary else _counters_or_none(config.directory),
         secondary=lambda: opening.secondary,
     )
@@ -365,9 +365,9 @@ def _describe(config: NodeConfig, access: Access | None) -> ProcessStatus:
     )
 
 
-def _status_or_none(watch: Watch) -> NodeStatus | None:
+def _status_or_none(watch: Watch, process: ProcessStatus) -> NodeStatus | None:
     try:
-        return watch.read_status()
+        return msgspec.structs.replace(watch.read_status(), process=process)
     except UnavailableError:
         return None
 
