@@ -6,8 +6,8 @@ import select
 from collections.abc import Iterable, Iterator
 
 from sequencer._problems import Problem, Step
+from sequencer._text._json_texts import depths
 from sequencer._text._text_files import marked_encoding
-from sequencer.cli.json_messages import depths
 from sequencer.errors import FailedError
 
 READ_BYTES = 1 << 20

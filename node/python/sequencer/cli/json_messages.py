@@ -3,25 +3,17 @@
 The functions import the SDK when they need it, because it loads slowly.
 """
 
-import json
 import re
-from collections import Counter
 from functools import cache
-from itertools import accumulate
-from typing import Final, NoReturn
+from typing import Final
 
 import msgspec
 import typer
 
-from sequencer._text._text_files import EncodingError, decode_text
+from sequencer._text._json_texts import JsonError, parse_json
 from sequencer.errors import RejectedError
 
-DEPTH_MAX: Final = 100
-"""Deepest nesting of objects and arrays. Python's stack limits a replica to several hundred levels."""
-
-_STRING: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?')
 _NOT_FINITE: Final = re.compile(rb'"(NaN|-?Infinity)"')
-_NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _fields = cache(msgspec.structs.fields)
 
 
@@ -75,26 +67,15 @@ def _printed_types(struct: type[msgspec.Struct]) -> dict[str, object]:
     return {} if printed is None else {one.encode_name: one.type for one in _fields(printed)}
 
 
-def depths(data: bytes) -> list[int]:
-    """Return the number of open objects and arrays at the start of a piece of JSON, 0, and behind each bracket."""
-    brackets = _STRING.sub(b"", data).translate(None, _NO_BRACKETS)
-    return list(accumulate((1 if one in b"[{" else -1 for one in brackets), initial=0))
-
-
 def _read_object(data: bytes) -> dict[str, object]:
     """Read a JSON object without a type, and say what is wrong with any other text."""
-    if max(depths(data)) > DEPTH_MAX:
-        raise typer.BadParameter(f"the JSON is nested more than {DEPTH_MAX} levels deep.")
     try:
-        given = json.loads(
-            decode_text(data), object_pairs_hook=_without_repeats, parse_constant=_refuse_constant
-        )
-    except EncodingError as error:
-        raise typer.BadParameter(f"the text cannot be read: {error}.") from None
-    except json.JSONDecodeError as error:
-        raise typer.BadParameter(f"the text is not valid JSON. {_explain(error)}") from None
-    except ValueError:
-        raise typer.BadParameter("the JSON has a number with too many digits.") from None
+        given = parse_json(data)
+    except JsonError as error:
+        is_followed = getattr(error.__cause__, "msg", "") == "Extra data"
+        raise typer.BadParameter(
+            f"{error}{' Begin each message on a line of its own.' * is_followed}"
+        ) from None
     if isinstance(given, list):
         raise typer.BadParameter(
             "the JSON is an array. Write one object for each message; `jq -c '.[]'` converts an array of objects."
@@ -102,27 +83,3 @@ def _read_object(data: bytes) -> dict[str, object]:
     if not isinstance(given, dict):
         raise typer.BadParameter('the JSON is no object. Write the fields by name, as in {"field": 1}.')
     return given
-
-
-def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
-    found = dict(pairs)
-    if len(found) < len(pairs):
-        ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
-        raise typer.BadParameter(f"the field {name!r} is given more than once.")
-    return found
-
-
-def _refuse_constant(name: str) -> NoReturn:
-    raise typer.BadParameter(
-        f'{name} is not a number in JSON. Write a finite number, or "{name}" for a float.'
-    )
-
-
-def _explain(error: json.JSONDecodeError) -> str:
-    """Name the place and the character, which may be invisible or look like another one."""
-    found = error.doc[error.pos : error.pos + 1]
-    if not found:
-        return "It ends before its object is closed."
-    place = f"column {error.colno}" if error.lineno == 1 else f"its line {error.lineno}, column {error.colno}"
-    advice = " Begin each message on a line of its own." if error.msg == "Extra data" else ""
-    return f"{error.msg.removesuffix(' at')} at {place}, which is {found!a}.{advice}"

@@ -16,13 +16,13 @@ import zlib
 from collections.abc import Mapping
 from email.utils import mktime_tz, parsedate_tz
 from http import HTTPStatus
-from importlib.metadata import version
 from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
 
 from sequencer._problems import Problem, Step
+from sequencer._text._user_agent import USER_AGENT
 from sequencer.connectors._added_fields import inherits_field
 from sequencer.errors import ConfigError
 from sequencer.reader import Delivery, EffectRefused, Reader, Retry, StopReading
@@ -37,7 +37,6 @@ _ABOUT_THE_MESSAGE: Final = (
     HTTPStatus.UNPROCESSABLE_ENTITY,
 )
 _ANSWER_BYTES_MAX: Final = 1 << 16
-_USER_AGENT: Final = f"sequencer/{version('sequencer-node')}"
 _OWN_HEADERS: Final = {
     "webhook-id",
     "webhook-timestamp",
@@ -87,7 +86,7 @@ class Webhook(Reader):
         self._url = urlsplit(config.url)
         self._common_headers = {
             "content-type": "application/json",
-            "user-agent": _USER_AGENT,
+            "user-agent": USER_AGENT,
             **_checked(config.headers if inherits_field(config, WebhookConfig, "headers") else {}),
         }
         self._connection: http.client.HTTPConnection | None = None

@@ -1,6 +1,7 @@
 """The fields of a table below `tool.sequencer.http`; docs/reference/http.md describes them."""
 
 import os
+import re
 from collections.abc import Mapping
 from typing import Annotated, Final, Literal
 
@@ -12,6 +13,8 @@ from sequencer._project import HTTP_POD_FIELDS, PROJECT_FILE, HttpEntry
 _Positive = Annotated[int, Meta(ge=1)]
 _Text = Annotated[str, Meta(min_length=1)]
 STATUS_WITHOUT_ANSWER: Final = 202
+_ORIGIN: Final = re.compile(r"[a-z][a-z0-9+.-]*://([a-z0-9_.-]+|\[[0-9a-f:]+\])(:[1-9][0-9]{0,4})?")
+_DEFAULT_PORT: Final = re.compile("http://.*:80|https://.*:443")
 
 
 class TokenSettings(Struct, frozen=True):
@@ -19,13 +22,18 @@ class TokenSettings(Struct, frozen=True):
 
     Attributes:
         keys: URL or file of the issuer's public keys, as a JSON Web Key Set.
-        roles: Claim with the roles; dots lead into objects.
+        caller, roles: Claims with the name of the caller, and with its roles. Dots lead into objects.
+        accounts: Claim with the accounts that a caller owns. Without it, a caller owns the account of its name.
+        audience_claim: Claim that must have `audience`. Without it, `aud`; or `client_id` if a token has no `aud`.
     """
 
     issuer: _Text
     audience: _Text
     keys: _Text
+    caller: _Text = "sub"
     roles: _Text = "roles"
+    accounts: str = ""
+    audience_claim: str = ""
 
 
 class Limits(Struct, frozen=True):
@@ -78,4 +86,11 @@ def read_settings(
     found.check_variables(may_be_missing=may_lack_variables)
     settings = found.convert(HttpSettings)
     assert isinstance(settings, HttpSettings)  # noqa: S101  # it is the type that was asked for
+    # A missing variable has left a gap in its text.
+    for origin in () if may_lack_variables and "${" in str(table.get("origins")) else settings.origins:
+        if not _ORIGIN.fullmatch(origin) or _DEFAULT_PORT.fullmatch(origin):
+            raise entry.error(
+                f'no browser sends the origin "{origin}". List each site as in "https://app.example.com" or '
+                '"http://localhost:5173": in lower-case ASCII, without a wildcard, a last slash or a default port.'
+            )
     return settings
