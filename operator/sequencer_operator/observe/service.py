@@ -120,14 +120,11 @@ async def observe_service(
         facts = replace(facts, finalization_by=first_finalization_by(cluster, identity, facts.outdated_at))
     facts = replace(facts, references=await read_references(api, namespace, all_references(facts), secret))
     if facts.canary_set is not None or facts.others:
-        facts = replace(
-            facts,
-            pending_neighbours=await read_pending_neighbours(api, namespace, name),
-            refused_neighbour=await read_refused_neighbour(api, namespace, name),
-        )
-    if job := open_drill(facts):
-        drills = await api.list("Pod", namespace, labels=f"job-name={job}")
-        facts = replace(facts, drill_pod=next(map(pod_facts, drills), None))
+        pending, lacking = await read_neighbours(api, namespace, name, refused)
+        facts = replace(facts, pending_neighbours=pending, refused_neighbour=lacking)
+    if objects["CronJob"]:
+        drill = open_drill(facts, await api.list("Pod", namespace, labels=f"{PART_LABEL}=drill"))
+        facts = replace(facts, drill_pod=None if drill is None else pod_facts(drill))
     if spec.state.type is StateType.CLAIM and cluster is not None and identity is not None:
         replicas = (one for one in objects["Pod"] if _has_claim(one))
         lost = await read_lost_claims(api, namespace, replicas)
@@ -189,33 +186,32 @@ async def observe_service(
     return ObservedService(facts, token, endpoints, client)
 
 
-async def read_pending_neighbours(api: KubeApi, namespace: str, service: str) -> tuple[PodFacts, ...]:
-    """Read the pending pods to which the trial of a service gives its room."""
-    if not (pods := await api.list("Pod", namespace, fields="status.phase=Pending")):
-        return ()
+async def read_neighbours(
+    api: KubeApi, namespace: str, service: str, refused: dict[str, str]
+) -> tuple[tuple[PodFacts, ...], str]:
+    """Read who needs the room of a service's trial: pending pods, and the refusal of a StatefulSet by a quota.
+
+    Args:
+        refused: The refusals of pods, if they were read already.
+    """
+    pods = await api.list("Pod", namespace, fields="status.phase=Pending")
+    sets = await api.list("StatefulSet", namespace)
+    sets = [one for one in sets if (one.get("status") or {}).get("replicas", 0) < one["spec"]["replicas"]]
+    if not pods and not sets:
+        return (), ""
     goes_first = await _precedence(api, namespace, service)
-    return tuple(
+    pending = tuple(
         pod_facts(one)
         for one in pods
         if goes_first(one["metadata"]["name"].rpartition("-")[0], one["metadata"].get("labels") or {})
     )
-
-
-async def read_refused_neighbour(api: KubeApi, namespace: str, service: str) -> str:
-    """Return which StatefulSet needs the quota of a service's trial, with the refusal; empty if none does."""
-    lacking = [
-        one
-        for one in await api.list("StatefulSet", namespace)
-        if (one.get("status") or {}).get("replicas", 0) < one["spec"]["replicas"]
-    ]
-    if not lacking:
-        return ""
-    refused, goes_first = await read_refused_pods(api, namespace), await _precedence(api, namespace, service)
-    for one in lacking:
+    if sets and not refused:
+        refused = await read_refused_pods(api, namespace)
+    for one in sets:
         name, labels = one["metadata"]["name"], one["spec"]["template"]["metadata"].get("labels") or {}
         if Wording.QUOTA_EXCEEDED.is_in(refused.get(name, "")) and goes_first(name, labels):
-            return f"{name} lacks a pod: {refused[name]}"
-    return ""
+            return pending, f"{name} lacks a pod: {refused[name]}"
+    return pending, ""
 
 
 async def _precedence(api: KubeApi, namespace: str, service: str) -> Callable[[str, JsonObject], bool]:

@@ -121,6 +121,7 @@ def judged(kind):
         ({}, "ok", "Ok", "ReplicasReady"),
         (judged("reader_lagging"), "reader_lagging", "ReaderLagging", "ReplicasReady"),
         (judged("reader_stopped"), "reader_stopped", "ReaderStopped", "ReaderStopped"),
+        (judged("reader_retrying"), "reader_retrying", "ReaderRetrying", "ReaderRetrying"),
         (judged("reader_off"), "reader_off", "ReaderOff", "ReaderOff"),
         (judged("reader_absent") | {"pods": ()}, "reader_absent", "ReaderAbsent", "Updating"),
         ({"reader": None, "are_gateways_off": True}, "reader_off", "ReaderOff", "ReaderOff"),

@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sequencer_operator.observe.service import read_pending_neighbours, read_refused_neighbour
+from sequencer_operator.observe.service import read_neighbours
 from sequencer_operator.plan import plan_service
 from sequencer_operator.plan.actions import DeletePod, Reason
 from support.operator.till import Till
@@ -89,10 +89,9 @@ def test_a_trial_makes_way_for_the_active_pods_of_others(name, labels, gets_room
         async def list(self, kind, namespace, fields=""):
             return objects[kind]
 
-    pending = asyncio.run(read_pending_neighbours(Api(), "trading", "till"))
+    pending, refusal = asyncio.run(read_neighbours(Api(), "trading", "till", {}))
     assert making_way(replace(facts, pending_neighbours=pending)) == ["till-v2-64"] * gets_room
 
-    refusal = asyncio.run(read_refused_neighbour(Api(), "trading", "till"))
     plan = plan_service(replace(facts, refused_neighbour=refusal))
     assert [one.name for one in plan if one.reason is Reason.NO_ROOM] == ["till-v2"] * gets_room
 

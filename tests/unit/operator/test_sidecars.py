@@ -8,7 +8,7 @@ from sequencer_operator.api.cluster import Backup
 from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import PatchObject
-from sequencer_operator.plan.service.drills import open_drill
+from sequencer_operator.plan.service.drills import drill_job, open_drill
 from support.operator.sidecars import PROXY
 from support.operator.till import Till
 from support.operator.versions import condition
@@ -70,6 +70,7 @@ def test_a_drill_is_judged_by_its_own_exit_and_its_pod_is_ended(code, reason):
         }
         objects = facts.objects | {("CronJob", "till-drill"): job}
         now, status = at + timedelta(minutes=1), judge_service(facts)
+        found = found and replace(found, name=f"till-drill-{int(at.timestamp()) // 60}-abcde")
         return replace(facts, objects=objects, drill_pod=found, now=now, status=status)
 
     def patches(facts):
@@ -77,7 +78,6 @@ def test_a_drill_is_judged_by_its_own_exit_and_its_pod_is_ended(code, reason):
 
     facts = replace(Till().facts(), backup=Backup(stores=["s3://books"], verify_schedule="0 3 * * *"))
     facts = scheduled(facts, 1, [{}], pod("drill", ended(code), PROXY, policy="Never"))
-    assert open_drill(facts) == "till-drill-29453940"
     assert patches(facts) == [("Pod", {"spec": {"activeDeadlineSeconds": 1}})]
     assert condition(facts, "BackupVerified").reason == reason
     killed = pod("drill", ended(code), PROXY | ended(143), policy="Never", phase="Failed")
@@ -85,3 +85,38 @@ def test_a_drill_is_judged_by_its_own_exit_and_its_pod_is_ended(code, reason):
     for step in ((1, [], killed), (1, [], None), (2, [{}], runs)):
         facts = scheduled(facts, *step)
         assert (condition(facts, "BackupVerified").reason, patches(facts)) == (reason, [])
+
+
+def test_a_drill_that_was_started_by_hand_counts_until_a_later_one_has_ended():
+    backup = Backup(stores=["s3://books"])
+    facts = replace(Till().facts(), backup=backup)
+    template = drill_job(facts, backup, "0 3 * * *")["spec"]["jobTemplate"]["spec"]["template"]
+
+    def drill(name, hour, code, command=None):
+        (container,) = template["spec"]["containers"]
+        metadata = template["metadata"] | {"name": name, "uid": name, "creationTimestamp": at(hour)}
+        spec = template["spec"] | {"containers": [container | {"command": command or container["command"]}]}
+        status = {
+            "phase": "Running",
+            "containerStatuses": [{"name": "drill", **(ended(code) if code else {})}],
+        }
+        return {"metadata": metadata, "spec": spec, "status": status}
+
+    def at(hour):
+        return f"2026-01-01T{hour:02}:00:00Z"
+
+    def look(hour, succeeded, *pods):
+        nonlocal facts
+        job = {"metadata": {}, "status": {"lastScheduleTime": at(3), "lastSuccessfulTime": at(succeeded)}}
+        facts = replace(facts, objects={("CronJob", "till-drill"): job}, now=datetime.fromisoformat(at(hour)))
+        found = open_drill(facts, pods)
+        facts = replace(facts, drill_pod=found and pod_facts(found))
+        facts = replace(facts, status=judge_service(facts))
+        return next(one.reason for one in facts.status.conditions if one.type == "BackupVerified")
+
+    failed = drill("again-a", 6, 1)
+    assert look(5, 4, drill("old-a", 2, 1), drill("other-a", 5, 1, ["--name", "other"])) == "Same"
+    assert look(7, 4, failed) == "DrillFailed"
+    assert look(8, 4) == "DrillFailed"
+    assert look(9, 4, failed, drill("once-more-a", 9, None)) == "DrillFailed"
+    assert look(11, 10, failed) == "Same"

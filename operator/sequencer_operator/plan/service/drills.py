@@ -7,14 +7,16 @@ Invariant: the exit code of the drill's own container decides. A sidecar keeps t
 such a pod by its deadline, which keeps the pod and its log. Kubernetes then calls the Job failed.
 """
 
-from collections.abc import Iterator
-from datetime import timedelta
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
+from itertools import pairwise
 from typing import Final
 
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, PatchObject, Reason
 from sequencer_operator.plan.conditions import Claim
+from sequencer_operator.plan.containers import own_container
 from sequencer_operator.plan.names import (
     MANAGED_BY,
     PART_LABEL,
@@ -118,17 +120,17 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
     }
 
 
-def open_drill(facts: ServiceFacts) -> str:
-    """Return the name of the newest scheduled Job, unless it has succeeded; otherwise an empty string."""
-    status = _status(facts)
-    succeeded, scheduled = (
-        optional_time(status.get("lastSuccessfulTime")),
-        optional_time(status.get("lastScheduleTime")),
+def open_drill(facts: ServiceFacts, pods: Iterable[JsonObject]) -> JsonObject | None:
+    """Return the newest of the pods of all drills that tests this service, unless the CronJob knows a later drill."""
+    own = [
+        one for one in pods if ("--name", facts.owner.name) in pairwise(own_container(one).get("command", ()))
+    ]
+    newest = max(own, key=lambda one: one["metadata"]["creationTimestamp"], default=None)
+    known = [one for one in _times(facts) if one is not None]
+    is_open = newest is not None and all(
+        parse_time(newest["metadata"]["creationTimestamp"]) >= one for one in known
     )
-    if scheduled is None or (succeeded is not None and succeeded >= scheduled):
-        return ""
-    # Kubernetes names a Job after the minute of its schedule.
-    return f"{drill_name(facts.owner.name)}-{int(scheduled.timestamp()) // 60}"
+    return newest if is_open else None
 
 
 def plan_drill(facts: ServiceFacts) -> list[Action]:
@@ -141,24 +143,27 @@ def plan_drill(facts: ServiceFacts) -> list[Action]:
 
 def drill_claims(facts: ServiceFacts) -> Iterator[Claim]:
     """Judge the newest drill that has ended, or that is overdue. Without any, there is no condition."""
-    name, status, pod = drill_name(facts.owner.name), _status(facts), facts.drill_pod
-    succeeded, scheduled = (
-        optional_time(status.get("lastSuccessfulTime")),
-        optional_time(status.get("lastScheduleTime")),
-    )
+    name, pod, (succeeded, scheduled) = drill_name(facts.owner.name), facts.drill_pod, _times(facts)
+    known = next((one for one in facts.status.conditions if one.type == "BackupVerified"), None)
     jobs = f"`kubectl get jobs -n {facts.owner.namespace}` lists the Job, whose name begins with {name}"
-    if scheduled is not None and open_drill(facts):
+    # Kubernetes names a Job after the minute of its schedule.
+    if pod is not None and not (
+        scheduled and pod.name.startswith(f"{name}-{int(scheduled.timestamp()) // 60}-")
+    ):
+        drill = f"The drill of pod {pod.name}"
+        if pod.is_finished:
+            failed = f"{drill} failed. `kubectl logs -n {facts.owner.namespace} {pod.name}` has the reason."
+            yield _result(pod.succeeded, f"{drill} {_PASSED}" if pod.succeeded else failed)
+            return
+    elif scheduled is not None and (succeeded is None or succeeded < scheduled):
         drill = f"The drill of {scheduled:%Y-%m-%d %H:%M} UTC"
-        known = next((one for one in facts.status.conditions if one.type == "BackupVerified"), None)
         passed = f"{drill} {_PASSED}"
         # The pod may be deleted later, for example with its Kubernetes node.
         if (pod is not None and pod.succeeded) or (known is not None and known.message == passed):
-            yield Claim("BackupVerified", True, "Same", passed)
+            yield _result(True, passed)
             return
-        if not status.get("active") or (pod is not None and pod.is_finished):
-            yield Claim(
-                "BackupVerified", False, "DrillFailed", f"{drill} failed. Its log has the reason: {jobs}."
-            )
+        if not _status(facts).get("active") or (pod is not None and pod.is_finished):
+            yield _result(False, f"{drill} failed. Its log has the reason: {jobs}.")
             return
         if facts.now - scheduled > timedelta(seconds=DRILL_S_MAX):
             text = (
@@ -167,13 +172,25 @@ def drill_claims(facts: ServiceFacts) -> Iterator[Claim]:
             )
             yield Claim("BackupVerified", False, "DrillStuck", text)
             return
-        # The CronJob records only Jobs that succeed. While a drill runs, only the condition knows other results.
-        if known is not None and (succeeded is None or succeeded <= parse_time(known.last_transition_time)):
-            yield Claim("BackupVerified", known.status == "True", known.reason, known.message)
-            return
-    if succeeded is not None:
-        text = f"The drill that ended at {succeeded:%Y-%m-%d %H:%M} UTC {_PASSED}"
-        yield Claim("BackupVerified", True, "Same", text)
+    # The CronJob records only Jobs that succeed. Only the condition knows other results.
+    if (
+        known is not None
+        and ("CronJob", name) in facts.objects
+        and (succeeded is None or succeeded <= parse_time(known.last_transition_time))
+    ):
+        yield Claim("BackupVerified", known.status == "True", known.reason, known.message)
+    elif succeeded is not None:
+        yield _result(True, f"The drill that ended at {succeeded:%Y-%m-%d %H:%M} UTC {_PASSED}")
+
+
+def _result(has_passed: bool, text: str) -> Claim:
+    return Claim("BackupVerified", has_passed, "Same" if has_passed else "DrillFailed", text)
+
+
+def _times(facts: ServiceFacts) -> tuple[datetime | None, datetime | None]:
+    """Return when a drill has last succeeded, and when one was last scheduled."""
+    status = _status(facts)
+    return optional_time(status.get("lastSuccessfulTime")), optional_time(status.get("lastScheduleTime"))
 
 
 def _status(facts: ServiceFacts) -> JsonObject:

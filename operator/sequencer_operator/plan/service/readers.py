@@ -32,7 +32,7 @@ from sequencer_operator.plan.service_facts import ServiceFacts
 DELETION_MAX: Final = timedelta(minutes=5)
 _VERSION_WITH_RETIREMENT: Final = 5
 _VERSION_WITH_GROUP_HOLDS: Final = 6
-_OUTAGES: Final = {"reader_stopped", "reader_off"}
+_OUTAGES: Final = {"reader_stopped", "reader_retrying", "reader_off"}
 """Verdicts under which a reader does no work, although its pods are ready."""
 
 
