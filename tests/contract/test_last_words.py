@@ -12,7 +12,7 @@ from uuid import uuid4
 import pytest
 import typer
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import FailedError
+from sequencer.errors import ConfigError, FailedError
 from sequencer.local.setup import config_path
 from sequencer.service._divergence import changed_code_error, own_error, taken_over_error
 from sequencer.state_machine import Diverged, Divergence
@@ -120,6 +120,17 @@ def test_the_status_of_a_pod_gets_no_line_of_the_log(tmp_path, monkeypatch, erro
     pod = crashed(message := file.read_text())
     assert "MARKED" not in message
     assert pod.trouble_code == code and pod.last_error.startswith(last)
+
+
+def test_an_error_of_ours_that_the_users_code_raises_loses_its_text(tmp_path, monkeypatch):
+    (file := tmp_path / "termination-log").touch()
+    monkeypatch.setattr("sequencer.cli.last_words._TERMINATION_MESSAGE", file)
+    record_of(ConfigError("The account MARKED is unknown.", path="account"), "bank")
+    pod = crashed(message := file.read_text())
+    assert "MARKED" not in message
+    assert pod.trouble_code == "config" and pod.last_error.startswith(
+        "The process has failed with ConfigError"
+    )
 
 
 @pytest.mark.parametrize(

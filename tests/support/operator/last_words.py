@@ -15,11 +15,11 @@ MISLEADING = "OOMKilled. There is no module that contains no log, and has not cl
 """A sentence that several patterns match."""
 
 
-def record_of(error):
-    """Return the record that a process in a pod logs when this error ends it."""
+def record_of(error, module="sequencer.cli"):
+    """Return the record that a process in a pod logs when this error of a module ends it."""
     written = io.StringIO()
     with patch.dict(os.environ, IN_POD), redirect_stderr(written), suppress(type(error)), logging_failure():
-        raise error
+        exec(compile("raise error", __file__, "exec"), {"__name__": module, "error": error})  # noqa: S102
     return written.getvalue().strip()
 
 
