@@ -12,6 +12,7 @@ import typer
 import yaml
 from sequencer import performance
 from sequencer._problems import Step, as_sentences, in_shell, step_of
+from sequencer.admin._bases import BaseProbe
 from sequencer.cli.doctor import _adapted
 from sequencer.cli.kubectl.advice import FINDINGS, Advice
 from sequencer.cli.kubectl.plugin import make_app
@@ -126,6 +127,8 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
         one for one in DOCTOR if isinstance(one, ast.Call) and ast.unparse(one.func) in ("Finding", "advised")
     ]
     with_advice = {code for one in calls if len(one.args) > 3 for code in texts(ast.walk(one.args[1]))}
+    probes = BaseProbe(service="bank", error="why"), BaseProbe(service="bank", problem="Why.")
+    with_advice |= {one.finding().code for one in probes}
     assert with_advice - FINDINGS.keys() == HOLD_EVERYWHERE, (
         "Add each finding with advice, and no other, to FINDINGS in cli/kubectl/advice.py or to HOLD_EVERYWHERE."
     )

@@ -8,7 +8,7 @@ from life import shell
 from sequencer.admin import Admin
 from sequencer.archiving import _verifier
 from sequencer.backup import BackupStores, StoredCluster
-from sequencer.errors import NotAuthorizedError
+from sequencer.errors import FailedError, NotAuthorizedError
 from sequencer.object_store import ObjectStore, new_key
 from support.logs.stored import damage
 from support.stepped.backup import Backup
@@ -149,6 +149,8 @@ def test_a_manual_trim_needs_a_store_of_the_backup_or_consent(stored, named):
     stores = [word for name in named for word in ("--store", backup.url(name))]
     refusal = trim(floor, *stores)
     assert refusal.is_refused and backup.url("one") in refusal.text
+    with pytest.raises(FailedError, match="must be verified first"):
+        Admin(backup.cluster.connection).trim(floor)
     assert backup.cluster.status().retention.floor == 0
     assert trim(floor, *stores, "--unchecked").code == 0 and backup.cluster.status().retention.floor == floor
 

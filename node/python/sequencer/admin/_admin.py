@@ -17,6 +17,7 @@ from sequencer.admin._leadership import LeadershipTransfer, choose_successor, fo
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
 from sequencer.admin._reader import ReaderAdmin
 from sequencer.admin._service_health import ServiceHealth
+from sequencer.admin._trim import check_trim
 from sequencer.admin._verdicts import reader_health
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
@@ -329,8 +330,16 @@ class Admin:
         ]
         return Change(outcome="admitted" if "admitted" in sent else "already_admitted")
 
-    def trim(self, floor: int, *, take_lease: bool = False) -> Change:
-        """Delete the log before a position, on all nodes. Refused while a program or a store needs it."""
+    def trim(self, floor: int, *, unchecked: bool = False, take_lease: bool = False) -> Change:
+        """Delete the log before a position, on all nodes. Refused while a program or a store needs it.
+
+        Args:
+            unchecked: Do not verify the stored log, and go on if the stored state of a service cannot be checked.
+
+        Raises:
+            FailedError: The connection's stores lack that log, or the state with which a version of a service began.
+        """
+        check_trim(self, self.leader(), floor, unchecked=unchecked)
         leader, endpoint = self._nodes.leader(LEADER_WAIT_S)
         try:
             return _send(endpoint, "POST", "/v1/trim", {"floor": floor}, take_lease=take_lease)

@@ -323,7 +323,12 @@ ROUTES: Final = (
     change_route("POST", "/v1/members", "Add a learner.", add_member),
     change_route("POST", "/v1/members/{member_id}/promote", "Make a learner a voter.", promote_member),
     change_route("DELETE", "/v1/members/{member_id}", "Remove a member.", remove_member),
-    change_route("POST", "/v1/trim", "Trim the log below a position.", trim_log),
+    change_route(
+        "POST",
+        "/v1/trim",
+        "Trim the log below a position. It reads no store; `Admin.trim` verifies them first.",
+        trim_log,
+    ),
     change_route("POST", "/v1/backup/release", "End the hold of a store on the log.", release_store),
     change_route("POST", "/v1/backup/close", "Refuse all further messages.", close_cluster),
     change_route("POST", "/v1/finalize", "Finalize an upgrade.", finalize_upgrade),

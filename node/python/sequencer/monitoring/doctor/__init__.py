@@ -14,7 +14,6 @@ import msgspec
 from sequencer._problems import Step
 from sequencer.admin import Connection
 from sequencer.environment import SYSTEM, Environment
-from sequencer.monitoring.doctor._bases import check_bases_for_trim
 from sequencer.monitoring.doctor._certificates import judge_certificates
 from sequencer.monitoring.doctor._clocks import judge_clocks
 from sequencer.monitoring.doctor._connection import judge_connection, judge_secondary
@@ -28,7 +27,7 @@ from sequencer.monitoring.doctor._services import judge_service_health
 from sequencer.monitoring.doctor._stores import judge_stores
 from sequencer.monitoring.doctor._versions import judge_versions
 
-__all__ = ["Check", "Diagnosis", "Finding", "Thresholds", "Verdict", "check_bases_for_trim", "diagnose"]
+__all__ = ["Check", "Diagnosis", "Finding", "Thresholds", "Verdict", "diagnose"]
 
 _JUDGES: Mapping[Check, Callable[[Observations], Iterable[Finding]]] = {
     Check.CONNECTION: judge_connection,

@@ -9,6 +9,7 @@ from msgspec import Struct
 from sequencer import _problems
 from sequencer._system._certificate_dates import Validity
 from sequencer.admin import ClusterStatus, NodeReport
+from sequencer.admin._bases import BaseProbe
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import Member, NodeStatus, ProcessStatus
@@ -123,20 +124,6 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
     replaced_by: str | None = None
     waiting_since_s: float | None = None
     waiting_error: str = ""
-
-
-class BaseProbe(Struct, frozen=True, kw_only=True):
-    """Whether a new replica of a service could get the state at its base.
-
-    Attributes:
-        service: Name of the service.
-        problem: Why it could not, as a sentence; empty if it could.
-        error: Why that is unknown; empty if it is known.
-    """
-
-    service: str
-    problem: str = ""
-    error: str = ""
 
 
 class Observations(Struct, frozen=True, kw_only=True):

@@ -23,6 +23,7 @@ from sequencer._problems import problem_of
 from sequencer._system._certificate_dates import read_validities
 from sequencer._system._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
+from sequencer.admin._bases import BaseProbe, probe_base
 from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
 from sequencer.admin._service_views import read_view, services_with_views
 from sequencer.environment import Environment
@@ -33,10 +34,8 @@ from sequencer.errors import (
     SequencerError,
     UnavailableError,
 )
-from sequencer.monitoring.doctor._bases import probe_base
 from sequencer.monitoring.doctor._observations import (
     AdminProbe,
-    BaseProbe,
     LogProbe,
     Observations,
     OwnCertificate,
@@ -122,7 +121,7 @@ def observe(
     bases = _Round(
         environment,
         list(based),
-        lambda name: probe_base(connection, environment, based[name], timeout_s),
+        lambda name: probe_base(Admin(connection, environment), based[name], timeout_s),
         lambda name, why: BaseProbe(service=name, error=why),
         timeout_s,
     )
