@@ -84,15 +84,16 @@ async def await_reply(
 
 async def publish_unless_behind(
     session: Session, service: int | str, message: msgspec.Struct, caller: str, timeout_s: float
-) -> None:
-    """Publish a command whose answer nobody waits for, and shed it like a call with this timeout.
+) -> Position:
+    """Publish a command whose answer nobody waits for, and return its position. It is shed like such a call.
 
     Raises:
         As `Session.call`.
     """
     route, state = _route_of(service, type(message)), session._standing
     state.calls.shed(route, caller, timeout_s)
-    state.count_unanswered(route.names, caller, await session.publish(message))
+    state.count_unanswered(route.names, caller, position := await session.publish(message))
+    return position
 
 
 async def call_once(

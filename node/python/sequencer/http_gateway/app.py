@@ -1,36 +1,36 @@
-"""Answers HTTP requests: checks the caller and the limits, and passes a command, a query or a stream on."""
+"""Answers HTTP requests: finds the route, checks the caller and the limits, and passes the request on.
 
-import asyncio
-import contextlib
-import hashlib
+Invariants:
+1. No command runs from a body that is incomplete.
+2. The digest of a request never changes between releases, neither ours nor the user's: a repeat must match it.
+3. No refusal claims that a key has not run, or advises a new one. Only the service knows.
+"""
+
 import logging
 import re
 import time
-from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
+from hashlib import sha256
 from pathlib import Path
-from typing import Final
-from urllib.parse import parse_qsl, urlsplit
+from typing import Final, NamedTuple
+from urllib.parse import unquote_to_bytes, urlsplit
 
 import msgspec
-from starlette.applications import Starlette
-from starlette.exceptions import HTTPException
-from starlette.middleware.cors import CORSMiddleware
-from starlette.requests import Request as HttpRequest
-from starlette.responses import Response
-from starlette.routing import Route as HttpRoute
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from msgspec import Struct
 
 from sequencer.client.messages import decode_message
 from sequencer.errors import RejectedError
+from sequencer.http_gateway.access_log import AccessLog
 from sequencer.http_gateway.cluster import Cluster
-from sequencer.http_gateway.events import Events, Stream
+from sequencer.http_gateway.cors import Cors
 from sequencer.http_gateway.figures import Figures
 from sequencer.http_gateway.openapi import KEY_PATTERN, document
 from sequencer.http_gateway.rates import Rates
 from sequencer.http_gateway.refusals import Refusal, invalid
 from sequencer.http_gateway.routes import DOCUMENT_PATH, PAGE_PATH, Route
+from sequencer.http_gateway.server import Exchange, Headers
 from sequencer.http_gateway.settings import STATUS_WITHOUT_ANSWER, HttpSettings
+from sequencer.http_gateway.streams import Streams
 from sequencer.http_gateway.tokens import LOOPBACK, Caller, Tokens
 from sequencer.http_gateway.values import Inputs, read_json, write_json
 from sequencer.state_machine import Request, schema_of
@@ -40,16 +40,26 @@ _LOG = logging.getLogger(__name__)
 _KEY: Final = re.compile(f'("?)({KEY_PATTERN})\\1'.encode())
 _SORTED: Final = msgspec.json.Encoder(order="sorted").encode
 _REQUESTS_MAX: Final = 4096
-_STREAMS_MAX: Final = 10_000
-_HEARTBEAT_S: Final = 15.0
-_JSON: Final = [(b"content-type", b"application/json"), (b"cache-control", b"no-store")]
-_STREAM: Final = [
-    (b"content-type", b"text/event-stream"),
-    (b"cache-control", b"no-store"),
-    (b"x-accel-buffering", b"no"),
-]
+_LIVE_PATH, _READY_PATH = "/healthz", "/readyz"
+_JSON: Final = b"content-type", b"application/json"
+_NO_STORE: Final = b"cache-control", b"no-store"
+_CLOSE: Final = b"connection", b"close"
+_HEALTHY: Final[tuple[Headers, bytes]] = ((b"content-type", b"text/plain"), _NO_STORE), b"ok\n"
+_POSITION: Final = b"sequencer-position"
 
-type Headers = dict[bytes, bytes]
+
+class _Plan(NamedTuple):
+    """What all requests of a route share.
+
+    Attributes:
+        segments: Those of its path; a parameter is in braces.
+        answers: Class and status of each answer, by schema id.
+    """
+
+    route: Route
+    segments: tuple[str, ...]
+    has_key: bool
+    answers: dict[int, tuple[type[Struct], int]]
 
 
 class Gateway:
@@ -57,10 +67,7 @@ class Gateway:
 
     Args:
         is_local: Whether it answers only requests to a name of loopback, which a page of another site cannot use.
-
-    Attributes:
-        is_draining: Whether each answer asks its client to close the connection.
-        app: The application for the server.
+        is_ready: Whether a load balancer should send requests to this process.
     """
 
     def __init__(
@@ -72,72 +79,110 @@ class Gateway:
         tokens: Tokens,
         *,
         is_local: bool,
+        is_ready: Callable[[], bool],
+        access_log: AccessLog | None,
     ) -> None:
         self._limits, self._cluster, self._tokens, self._is_local = settings.limits, cluster, tokens, is_local
+        self._is_ready, self._access_log, self._is_draining = is_ready, access_log, False
         self._as_text = settings.integers == "text"
         self._rates = Rates(settings.limits.rate)
+        self._cors = Cors(settings.origins, (one.method for one in routes))
         self._requests: dict[str, int] = {}
-        self._streams: Counter[str] = Counter()
-        self._classes = {it: {schema_of(one, "").schema_id: one for one in it.answers} for it in routes}
-        self.events = Events(cluster, routes, integers_as_text=self._as_text)
-        self.figures = Figures()
-        self.is_draining = False
-        served = [HttpRoute(one.path, _Endpoint(self._serve, one), methods=[one.method]) for one in routes]
-        for one in served:
-            # Starlette adds HEAD to GET, which would open a stream for nothing.
-            one.methods = (one.methods or set()) - {"HEAD"}
+        self._plans = list(map(_plan_of, routes))
+        self._fixed = {
+            (one.route.method, one.route.path.encode()): one
+            for one in self._plans
+            if "{" not in one.route.path
+        }
+        self._pages = dict.fromkeys((_LIVE_PATH, _READY_PATH), _HEALTHY)
         if settings.docs:
-            served += _pages(msgspec.json.encode(document(name, routes, integers_as_text=self._as_text)))
-        app = Starlette(routes=served, exception_handlers={404: _no_route, 405: _no_route})
-        app.router.redirect_slashes = False
-        self.app: ASGIApp = app
-        if settings.origins:
-            self.app = CORSMiddleware(
-                app,
-                allow_origins=settings.origins,
-                allow_methods=sorted({one.method for one in routes}),
-                allow_headers=["Authorization", "Idempotency-Key", "Last-Event-ID"],
-                expose_headers=["Retry-After"],
-            )
+            self._pages |= _docs(msgspec.json.encode(document(name, routes, integers_as_text=self._as_text)))
+        self.figures = Figures()
+        self.streams = Streams(settings, routes, cluster, self.figures, self._admit)
 
-    async def _serve(self, route: Route, scope: Scope, receive: Receive, send: Send) -> None:
-        began_s, headers, figures = time.monotonic(), dict(scope["headers"]), self.figures
-        code = "answered"
+    def drain(self) -> None:
+        """End all streams. From now on, each answer asks its client to close the connection."""
+        self._is_draining = True
+        self.streams.drain()
+
+    async def handle(self, exchange: Exchange) -> None:
+        """Answer one request."""
+        exchange.added = self._cors.headers(exchange.headers.get(b"origin", b""))
+        route, code, position = None, "answered", None
         try:
-            caller = await self._admit(route, scope, headers, began_s)
+            in_path: dict[str, str] = {}
+            plan = self._fixed.get((exchange.method, exchange.raw_path))
+            if plan is None or exchange.path in self._pages:
+                if (found := self._find(exchange)) is None:
+                    return
+                plan, in_path = found
+            route = plan.route
             if route.inputs is None:
-                await self._stream(route, caller, scope, headers, receive, send)
-                return figures.note(route.name, 200, code, None)
-            # A caller's own requests count twice, so heavy callers always leave room for the others.
-            if figures.requests + (own := self._requests.get(caller.name, 0)) >= _REQUESTS_MAX:
-                raise Refusal("unavailable", "The gateway is overloaded. Repeat the request.")
-            figures.requests += 1
-            self._requests[caller.name] = own + 1
-            try:
-                status, body = await self._answer(route, route.inputs, caller, scope, headers, receive)
-            finally:
-                figures.requests -= 1
-                if own := self._requests.pop(caller.name) - 1:
-                    self._requests[caller.name] = own
-            found = _JSON if body else []
+                if self._is_draining:
+                    exchange.added = (*exchange.added, _CLOSE)
+                await self.streams.serve(route, exchange)
+            else:
+                position = await self._pass_on(plan, route.inputs, exchange, in_path)
         except Refusal as refusal:
-            status, code, body, found = refusal.status, refusal.code, refusal.body, refusal.headers
-        found = [*found, (b"content-length", b"%d" % len(body))]
-        if self.is_draining:
-            found.append((b"connection", b"close"))
-        await send({"type": "http.response.start", "status": status, "headers": found})
-        await send({"type": "http.response.body", "body": body})
-        return figures.note(route.name, status, code, time.monotonic() - began_s)
+            code = refusal.code
+            self._answer(exchange, refusal.status, refusal.headers, refusal.body)
+        except Exception:  # noqa: BLE001  # its command may have run, so the caller must repeat it
+            _LOG.exception("a request has failed", extra={"facts": {"route": route and route.name}})
+            failure = Refusal("unknown_result", "The result is unknown. Repeat the request unchanged.")
+            code = failure.code
+            if not exchange.status:
+                self._answer(exchange, failure.status, failure.headers, failure.body)
+        name, seconds = "" if route is None else route.name, time.monotonic() - exchange.began_s
+        if route is not None:
+            self.figures.note(name, exchange.status, code, None if route.inputs is None else seconds)
+        if self._access_log is not None:
+            self._access_log.note(exchange.caller, name, exchange.status, code, seconds, position)
 
-    async def _admit(self, route: Route, scope: Scope, headers: Headers, now_s: float) -> Caller:
-        if self._is_local and not _is_loopback(headers.get(b"host", b"")):
+    def _answer(self, exchange: Exchange, status: int, headers: Headers, body: bytes) -> None:
+        exchange.answer(status, (*headers, _CLOSE) if self._is_draining else headers, body)
+
+    def _find(self, exchange: Exchange) -> tuple[_Plan, dict[str, str]] | None:
+        """Return the plan of a request and the parameters in its path; or answer one that is for no route."""
+        if exchange.method == "OPTIONS" and b"access-control-request-method" in exchange.headers:
+            self._cors.answer_preflight(exchange)
+            return None
+        try:
+            # Decoding comes last, so that a parameter can have a slash.
+            segments = [unquote_to_bytes(one).decode() for one in exchange.raw_path.split(b"/")]
+        except ValueError:
+            raise invalid("The path is not valid UTF-8.") from None
+        found: dict[str, tuple[_Plan, dict[str, str]]] = {}
+        for plan in self._plans:
+            if (
+                len(plan.segments) == len(segments)
+                and (in_path := _match(plan.segments, segments)) is not None
+            ):
+                found.setdefault(plan.route.method, (plan, in_path))
+        page = self._pages.get(exchange.path) if exchange.method in ("GET", "HEAD") else None
+        # A route needs a token and a page has none, so both can have the same path.
+        if exchange.method in found and (page is None or b"authorization" in exchange.headers):
+            return found[exchange.method]
+        if page is not None:
+            if exchange.path == _READY_PATH and not self._is_ready():
+                self._answer(exchange, 503, page[0], b"not ready\n")
+            else:
+                self._answer(exchange, 200, *page)
+            return None
+        if methods := sorted({*found, *["GET"] * (exchange.path in self._pages)}):
+            exchange.added = (*exchange.added, (b"allow", ", ".join(methods).encode()))
+            raise Refusal("wrong_method", "No route has this method and this path.")
+        raise Refusal("no_such_route", "No route has this path.")
+
+    async def _admit(self, route: Route, exchange: Exchange) -> Caller:
+        if self._is_local and not _is_loopback(exchange.headers.get(b"host", b"")):
             raise Refusal("forbidden", "This gateway is for development. Call it as localhost.")
-        scheme, _, token = headers.get(b"authorization", b"").decode("latin-1").partition(" ")
+        scheme, _, token = exchange.headers.get(b"authorization", b"").decode("latin-1").partition(" ")
         if scheme.lower() != "bearer":
             # `EventSource` cannot send a header.
-            token = _query_of(scope).get("access_token", "") if route.inputs is None else ""
+            token = exchange.query().get("access_token", "") if route.inputs is None else ""
         caller = await self._tokens.caller_of(token.strip())
-        if not self._rates.admits(caller.name, now_s):
+        exchange.caller = caller.name
+        if not self._rates.admits(caller.name, time.monotonic()):
             raise Refusal(
                 "rate_limited", f"A caller may send {self._limits.rate:g} requests a second. Repeat it."
             )
@@ -145,142 +190,85 @@ class Gateway:
             raise Refusal("forbidden", f"The token lacks the role {route.settings.role}.")
         return caller
 
-    # Commands and queries.
-
-    async def _answer(
-        self, route: Route, inputs: Inputs, caller: Caller, scope: Scope, headers: Headers, receive: Receive
-    ) -> tuple[int, bytes]:
-        key, digest, in_url = "", "", scope["path_params"]
-        if route.has_key:
-            if (found := _KEY.fullmatch(headers.get(b"idempotency-key", b""))) is None:
-                raise invalid(
-                    "Send the header Idempotency-Key, with 1 to 128 letters, digits and _.:- such as a UUID."
-                )
-            key = found[2].decode()
-        given = read_json(await self._read(headers, receive), self._limits.depth) if inputs.has_body else {}
-        if scope["query_string"]:
-            if inputs.has_body or (query := _query_of(scope)).keys() & in_url.keys():
-                raise invalid("The query string has a field that belongs in the path or in the body.")
-            in_url = {**query, **in_url}
-        if key:
-            # The digest must not depend on the class of the message, which a release may change between two attempts.
-            digest = hashlib.sha256(_SORTED((route.method, scope["path"], given))).hexdigest()[:32]
-        message = inputs.make(given, in_url, Request(key, caller.name, caller.roles, digest))
-        if route.kind == "query":
-            return self._result(route, await self._cluster.query(route.service, message, caller.name))
-        if (
-            answer := await self._cluster.command(route.service, message, caller.name, has_key=bool(key))
-        ) is None:
-            return STATUS_WITHOUT_ANSWER, b""
-        return self._result(route, answer)
-
-    async def _read(self, headers: Headers, receive: Receive) -> bytes:
-        most = self._limits.body_bytes
-        body: bytes = b""
-        is_too_large = int(headers.get(b"content-length", 0)) > most
+    async def _pass_on(self, plan: _Plan, inputs: Inputs, exchange: Exchange, in_url: dict[str, str]) -> int:
+        """Answer a command or a query, and return its position."""
+        route, figures, limits = plan.route, self.figures, self._limits
+        caller = await self._admit(route, exchange)
+        # A caller's own requests count twice, so heavy callers always leave room for the others.
+        if figures.requests + (own := self._requests.get(caller.name, 0)) >= _REQUESTS_MAX:
+            raise Refusal("unavailable", "The gateway is overloaded. Repeat the request.")
+        figures.requests += 1
+        self._requests[caller.name] = own + 1
         try:
-            async with asyncio.timeout(self._limits.timeout_s):
-                while not is_too_large:
-                    if (part := await receive())["type"] != "http.request":
-                        raise invalid("The body is incomplete.")
-                    more: bytes = part.get("body", b"")
-                    body += more
-                    if not (is_too_large := len(body) > most) and not part.get("more_body"):
-                        return body
-        except TimeoutError:
-            raise Refusal(
-                "body_too_slow", f"The body has not arrived within {self._limits.timeout_s:g} s."
-            ) from None
-        raise Refusal("body_too_large", f"A body has at most {most} bytes.")
+            key, given = _key_of(exchange) if plan.has_key else "", {}
+            if inputs.has_body:
+                if (body := exchange.body) is None or len(body) > limits.body_bytes:
+                    body = await exchange.read(limits.body_bytes, limits.timeout_s)
+                given = read_json(body, limits.depth)
+            if exchange.query_string:
+                if inputs.has_body or (query := exchange.query()).keys() & in_url.keys():
+                    raise invalid("The query string has a field that belongs in the path or in the body.")
+                in_url = {**query, **in_url}
+            # It must not depend on the class of the message, which a release may change between two attempts.
+            digest = sha256(_SORTED((route.method, exchange.path, given))).hexdigest()[:32] if key else ""
+            message = inputs.make(given, in_url, Request(key, caller.name, caller.roles, digest))
+            content: Content | None
+            if route.kind == "query":
+                content, position = await self._cluster.query(route.service, message, caller.name)
+            else:
+                content, position = await self._cluster.command(
+                    route.service, message, caller.name, has_key=plan.has_key
+                )
+        finally:
+            figures.requests -= 1
+            if own := self._requests.pop(caller.name) - 1:
+                self._requests[caller.name] = own
+        at = _POSITION, b"%d" % position
+        if content is None:
+            self._answer(exchange, STATUS_WITHOUT_ANSWER, (at,), b"")
+        else:
+            status, body = self._result(plan, content)
+            self._answer(exchange, status, (_JSON, _NO_STORE, at), body)
+        return position
 
-    def _result(self, route: Route, content: Content) -> tuple[int, bytes]:
+    def _result(self, plan: _Plan, content: Content) -> tuple[int, bytes]:
         if not content[0]:
             raise Refusal(
                 "not_handled", "The service has not run this request, and gives this answer to its repeats."
             )
         try:
-            if (cls := self._classes[route].get(content[0])) is None:
+            if (known := plan.answers.get(content[0])) is None:
                 raise RejectedError(f"Add the message of schema {content[0]} to the answers of the route.")
-            answer = decode_message(cls, *content)
+            answer = decode_message(known[0], *content)
         except RejectedError as error:
-            _LOG.error("an answer is not expected", extra={"facts": {"route": route.name, "why": str(error)}})
+            facts = {"route": plan.route.name, "why": str(error)}
+            _LOG.error("an answer is not expected", extra={"facts": facts})
             text = "The request has an answer that this gateway cannot show. It may have taken effect; keep its key."
             raise Refusal("unexpected_answer", text) from error
-        return route.answers[cls], write_json(answer, integers_as_text=self._as_text)
-
-    # Events.
-
-    async def _stream(
-        self, route: Route, caller: Caller, scope: Scope, headers: Headers, receive: Receive, send: Send
-    ) -> None:
-        after = headers.get(b"last-event-id", b"").decode("latin-1") or _query_of(scope).get("after", "")
-        if after and not (re.fullmatch("[0-9]{1,19}", after) and int(after) < 2**63):
-            raise invalid("Last-Event-ID and `after` take the id of an event.")
-        if self._streams[caller.name] >= self._limits.streams or self.figures.streams >= _STREAMS_MAX:
-            raise Refusal("too_many_streams", "Too many streams are open. Close one, or come back later.")
-        self._streams[caller.name] += 1
-        self.figures.streams += 1
-        try:
-            async with self.events.join(route, caller.name, int(after) if after else None) as stream:
-                watching = asyncio.create_task(_end_at_disconnect(stream, receive))
-                try:
-                    # A client that does not read loses its connection.
-                    with contextlib.suppress(TimeoutError):
-                        await self._send_events(stream, caller, send)
-                finally:
-                    watching.cancel()
-        finally:
-            self.figures.streams -= 1
-            self._streams[caller.name] -= 1
-            if not self._streams[caller.name]:
-                del self._streams[caller.name]
-
-    async def _send_events(self, stream: Stream, caller: Caller, send: Send) -> None:
-        async def write(message: Message) -> None:
-            async with asyncio.timeout(self._limits.timeout_s):
-                await send(message)
-
-        await write({"type": "http.response.start", "status": 200, "headers": _STREAM})
-        first = b"retry: 1000\n\n"
-        while (left_s := caller.expires_s - time.time()) > 0:
-            self.events.advance(stream)
-            is_last, text = stream.is_over or self.is_draining, stream.take()
-            if first or is_last or not text:
-                text = b"%s%sid: %d\n\n" % (first, text, stream.position)
-            await write({"type": "http.response.body", "body": text, "more_body": True})
-            if is_last:
-                break
-            first = b""
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(left_s, _HEARTBEAT_S)):
-                    await stream.changed.wait()
-        await write({"type": "http.response.body", "body": b""})
+        return known[1], write_json(answer, integers_as_text=self._as_text)
 
 
-class _Endpoint:
-    """Starlette passes the raw request to an endpoint that is no function."""
-
-    def __init__(self, serve: Callable[[Route, Scope, Receive, Send], Awaitable[None]], route: Route) -> None:
-        self._serve, self._route = serve, route
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await self._serve(self._route, scope, receive, send)
+def _plan_of(route: Route) -> _Plan:
+    answers = {schema_of(one, "").schema_id: (one, status) for one, status in route.answers.items()}
+    return _Plan(route, tuple(route.path.split("/")), route.has_key, answers)
 
 
-async def _end_at_disconnect(stream: Stream, receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass
-    stream.end()
-
-
-def _query_of(scope: Scope) -> dict[str, str]:
-    try:
-        pairs = parse_qsl(scope["query_string"].decode(), keep_blank_values=True, errors="strict")
-    except ValueError:
-        raise invalid("The query string is not valid UTF-8.") from None
-    if len(found := dict(pairs)) < len(pairs):
-        raise invalid("The query string has a field twice.")
+def _match(pattern: Sequence[str], segments: Sequence[str]) -> dict[str, str] | None:
+    found = {}
+    for wanted, given in zip(pattern, segments, strict=True):
+        if given and wanted.startswith("{"):
+            found[wanted[1:-1]] = given
+        elif wanted != given:
+            return None
     return found
+
+
+def _key_of(exchange: Exchange) -> str:
+    if (found := _KEY.fullmatch(exchange.headers.get(b"idempotency-key", b""))) is None:
+        raise invalid(
+            "Send the header Idempotency-Key, with 1 to 128 letters, digits and _.:- such as a UUID."
+        )
+    return found[2].decode()
 
 
 def _is_loopback(host: bytes) -> bool:
@@ -290,24 +278,11 @@ def _is_loopback(host: bytes) -> bool:
         return False
 
 
-async def _no_route(_: HttpRequest, error: Exception) -> Response:
-    assert isinstance(error, HTTPException)  # noqa: S101  # it handles only these
-    refusal = Refusal("no_such_route", "No route has this path.")
-    if error.status_code != refusal.status:
-        refusal = Refusal("wrong_method", "No route has this method and this path.")
-    headers = {name.decode(): value.decode() for name, value in refusal.headers}
-    return Response(refusal.body, refusal.status, {**(error.headers or {}), **headers})
-
-
-def _pages(described: bytes) -> list[HttpRoute]:
+def _docs(described: bytes) -> dict[str, tuple[Headers, bytes]]:
+    policy = (
+        b"default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; "
+        b"frame-ancestors 'none'"
+    )
+    headers = (b"content-type", b"text/html; charset=utf-8"), (b"content-security-policy", policy)
     page = Path(__file__).with_name("page.html").read_bytes()
-    policy = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'"
-    answers = {
-        DOCUMENT_PATH: Response(described, media_type="application/json"),
-        PAGE_PATH: Response(
-            page,
-            headers={"content-security-policy": f"{policy}; frame-ancestors 'none'"},
-            media_type="text/html",
-        ),
-    }
-    return [HttpRoute(path, answer, methods=["GET"]) for path, answer in answers.items()]
+    return {DOCUMENT_PATH: ((_JSON,), described), PAGE_PATH: (headers, page)}

@@ -42,6 +42,7 @@ _DECLARE_EVERY_S: Final = 60.0
 """After an abandoned rollout, the catalogue names the code that still runs within this time."""
 _DECLARING_S: Final = 20.0
 _LOG_EVERY_S: Final = 10.0
+_SHUT: Final = "This site is fenced, or was replaced. Repeat the request at the active one."
 _REPLIES: Final = {
     "in_progress": "The request has begun, and has no answer yet. Repeat it with the same Idempotency-Key.",
     "key_reused": "This Idempotency-Key belongs to another request. Use a new one.",
@@ -164,8 +165,10 @@ class Cluster:
                 self._session = await self.client.open_session(self._new_name())
             return self._session
 
-    async def command(self, service: str, message: Struct, caller: str, *, has_key: bool) -> Content | None:
-        """Publish a command, and return its answer or its notice. Without a key, return None once it is committed.
+    async def command(
+        self, service: str, message: Struct, caller: str, *, has_key: bool
+    ) -> tuple[Content | None, Position]:
+        """Publish a command, and return its answer or its notice, and its position. Without a key, it has no answer.
 
         Raises:
             Refusal: It has no answer.
@@ -181,11 +184,14 @@ class Cluster:
                 # The leader has refused another caller's message, and so dropped this one.
                 with contextlib.suppress(SkippedError):
                     if has_key:
-                        reply, _ = await await_reply(session, service, message, max(until_s - now(), 0.001))
+                        reply, position = await await_reply(
+                            session, service, message, max(until_s - now(), 0.001)
+                        )
                         break
                     async with asyncio.timeout_at(until_s):
-                        await publish_unless_behind(session, service, message, caller, self._timeout_s)
-                    return None
+                        return None, await publish_unless_behind(
+                            session, service, message, caller, self._timeout_s
+                        )
                 if now() >= until_s:
                     raise TimeoutError
         except (SequencerError, TimeoutError) as error:
@@ -197,10 +203,10 @@ class Cluster:
             raise self._refusal(error, "unknown_result", f"The result is unknown. {advice}.") from error
         if reply.answer is None:
             raise Refusal(reply.state, _REPLIES[reply.state], wait_s=reply.wait_s or 1)
-        return reply.answer
+        return reply.answer, position
 
-    async def query(self, service: str, message: Struct, caller: str) -> Content:
-        """Return the answer to a query, from a state that includes each command that was answered.
+    async def query(self, service: str, message: Struct, caller: str) -> tuple[Content, Position]:
+        """Return the answer to a query and the position of its state, which includes each command that was answered.
 
         Raises:
             Refusal: It has no answer.
@@ -211,13 +217,18 @@ class Cluster:
                 service, encode_message(message), at_least=at_least, timeout_s=timeout_s
             )
 
+        if self.is_shut:
+            raise Refusal("inactive", _SHUT)
         try:
             found = await self._queries[service].ask(ask, caller)
         except (SequencerError, TimeoutError) as error:
             if isinstance(error, RejectedError) and error.kind in ("query_failed", "answer_too_large"):
                 raise self._refusal(error, "not_handled", "The query has failed.") from error
             raise self._refusal(error, "unavailable", "The query has had no answer. Repeat it.") from error
-        return found.schema_id, found.schema_version, found.payload
+        if self.is_shut:
+            # Another site may have changed this state.
+            raise Refusal("inactive", _SHUT)
+        return (found.schema_id, found.schema_version, found.payload), found.position
 
     def _refusal(self, error: Exception, code: str, detail: str) -> Refusal:
         if isinstance(error, TooLargeError):

@@ -6,38 +6,27 @@
 """
 
 import asyncio
-import contextlib
 import errno
 import logging
 import socket
-from collections.abc import Iterator
-from typing import Final
-
-import uvicorn
+import sys
 
 from sequencer._project import HttpEntry, Project
-from sequencer._system._platform import HAS_SHORTCUTS, raise_descriptor_limit
+from sequencer._system._platform import raise_descriptor_limit
 from sequencer._system._stop_requests import stop_requests
 from sequencer.client import Client
 from sequencer.errors import ConfigError, NotAuthorizedError, StartError
+from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.hosting.gateway_reports import keep_reporting
+from sequencer.http_gateway.access_log import AccessLog
 from sequencer.http_gateway.app import Gateway
 from sequencer.http_gateway.cluster import Cluster
 from sequencer.http_gateway.routes import Route, commands_of, gateway_part, load_routes
+from sequencer.http_gateway.server import Server
 from sequencer.http_gateway.settings import HttpSettings, read_settings
-from sequencer.http_gateway.tokens import HEADERS_BYTES_MAX, LOOPBACK, Tokens, check_key_source
+from sequencer.http_gateway.tokens import LOOPBACK, Tokens, check_key_source
 
 _LOG = logging.getLogger(__name__)
-_KEEP_ALIVE_S: Final = 650
-"""Load balancers keep an idle connection for up to 600 s, and must not send on one that is being closed."""
-_STALLED_MS: Final = 60_000
-
-
-class _Server(uvicorn.Server):
-    @contextlib.contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        """Leave the signals to the process, which drains first."""
-        yield
 
 
 class HttpProcess:
@@ -75,29 +64,26 @@ class HttpProcess:
         name, settings, stopping = self._name, self._settings, asyncio.Event()
         cluster = Cluster(client, gateway_part(name, self._routes), settings.limits.timeout_s)
         tokens = Tokens(settings.tokens, trusts_names=self._is_dev)
-        gateway = Gateway(name, settings, self._routes, cluster, tokens, is_local=self._is_dev)
-        config = uvicorn.Config(
-            gateway.app,
-            lifespan="off",
-            ws="none",
-            access_log=False,
-            log_config=None,
-            proxy_headers=False,
-            server_header=False,
-            h11_max_incomplete_event_size=HEADERS_BYTES_MAX,
-            timeout_keep_alive=_KEEP_ALIVE_S,
-            timeout_graceful_shutdown=round(2 * settings.limits.timeout_s) + 1,
-        )
-        server = _Server(config)
-        logging.getLogger("uvicorn.error").setLevel(logging.ERROR)
+        access_log = AccessLog(name, sys.stdout.fileno()) if _LOG.isEnabledFor(logging.INFO) else None
+        server: Server | None = None
 
         def why_not_ready() -> str:
             if stopping.is_set():
                 return "It is stopping."
             if not tokens.is_ready:
                 return "The keys for tokens are not known yet; see tokens.keys."
-            return cluster.waits_for or ("" if server.started else "It is starting.")
+            return cluster.waits_for or ("It is starting." if server is None else "")
 
+        gateway = Gateway(
+            name,
+            settings,
+            self._routes,
+            cluster,
+            tokens,
+            is_local=self._is_dev,
+            is_ready=lambda: not why_not_ready(),
+            access_log=access_log,
+        )
         if metrics is not None:
             # Import the library of Prometheus only here, because it loads slowly.
             from sequencer.http_gateway.metrics import HttpCollector, serve_metrics
@@ -105,13 +91,14 @@ class HttpProcess:
             serve_metrics(HttpCollector(name, gateway.figures, tokens), why_not_ready, metrics)
 
         async def serve() -> None:
+            nonlocal server
             await cluster.begin(commands_of(self._routes))
-            helpers.extend(map(group.create_task, (cluster.keep(), gateway.events.follow())))
-            while not (tokens.is_ready and gateway.events.is_ready):  # noqa: ASYNC110  # only at the start
+            helpers.extend(map(group.create_task, (cluster.keep(), gateway.streams.run())))
+            while not (tokens.is_ready and gateway.streams.is_ready):  # noqa: ASYNC110  # only at the start
                 await asyncio.sleep(0.02)
-            listener = self._listen()
+            collect_rarely()
+            server = Server(self._listen(), gateway.handle, settings.limits.timeout_s)
             helpers.append(group.create_task(keep_reporting(client, name, "http")))
-            await server.serve([listener])
 
         try:
             with stop_requests(lambda _: stopping.set(), stdin=stdin):
@@ -119,17 +106,20 @@ class HttpProcess:
                     helpers = [group.create_task(tokens.keep_fresh())]
                     serving = group.create_task(serve())
                     await stopping.wait()
-                    if server.started:
-                        gateway.is_draining = True
-                        gateway.events.end_all()
+                    if server is not None:
+                        gateway.drain()
                         await asyncio.sleep(drain_s)
-                        server.should_exit = True
-                        await serving
+                        await server.close(2 * settings.limits.timeout_s + 1)
+                        server = None
                     for task in (serving, *helpers):
                         task.cancel()
         except ExceptionGroup as errors:
             raise self._explained(errors.exceptions[0]) from None
         finally:
+            if server is not None:
+                await server.close(0.0)
+            if access_log is not None:
+                access_log.close()
             await cluster.close()
             await client.close()
 
@@ -148,10 +138,6 @@ class HttpProcess:
                 f"Gateway {self._name} cannot listen on {host}:{port}: {getattr(error, 'strerror', error)}."
             )
             raise StartError(f"{text} Free the port, or change `port` in its table.") from error
-        # Connections inherit both. Without the first, the body of an answer would wait 40 ms behind its headers.
-        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if HAS_SHORTCUTS and (option := getattr(socket, "TCP_USER_TIMEOUT", None)) is not None:
-            listener.setsockopt(socket.IPPROTO_TCP, option, _STALLED_MS)
         facts = {"port": listener.getsockname()[1], "wanted": port, "event": "listening"}
         _LOG.info("listening", extra={"facts": facts})
         return listener
