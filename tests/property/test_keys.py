@@ -26,6 +26,7 @@ from sequencer import (
 )
 from sequencer.errors import BackpressureError, NoAnswerError, NotHandledError, RejectedError
 from sequencer.state_machine import PoisonError
+from sequencer.state_machine.notices import Reply, read_notice
 
 LIFETIME_S, KEYS_MAX, TIMER_S = 100, 3, 30
 ONCE = {"once": timedelta(seconds=LIFETIME_S), "keys_max": KEYS_MAX}
@@ -119,6 +120,15 @@ class Keys(RuleBasedStateMachine):
         except (NoAnswerError, RejectedError, BackpressureError) as error:
             return error.kind
 
+    def first_answer(self, at):
+        """Return the answer that `key_reused` carries, in the form of `call`."""
+        (payload,) = (
+            one.payload for one in self.log.frames if one.cause == at and one.source == self.desk.id
+        )
+        if (first := read_notice(0, 0, payload).first) is None:
+            return "in_progress"
+        return Reply("", "", answer=first).decode(Done | Refused) or read_notice(*first).reason
+
     @rule(
         caller=st.sampled_from(["", "ann", "bob"]),
         key=st.sampled_from("abcd"),
@@ -133,6 +143,8 @@ class Keys(RuleBasedStateMachine):
             count, count_end_s = 0, self.now_s + LIFETIME_S
         if self.now_s < end_s:
             assert self.call(order) == (answer if first == how else "key_reused")
+            if first != how:
+                assert self.first_answer(at) == answer
             return
         if caller and count >= KEYS_MAX:
             with pytest.raises(BackpressureError) as refused:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import hashlib
 import json
 import re
 import signal
@@ -71,6 +72,14 @@ def obstacle(gateway, word):
     return wait_for(lambda: word in (text := getattr(gateway.probe(), "text", "")) and text, word)
 
 
+def sent(gateway, caller, key, rest):
+    """Return a connection that has sent the start of a transfer, and then `rest`."""
+    head = "".join(f"{name}: {value}\r\n" for name, value in gateway.headers(caller, key).items())
+    connection = socket.create_connection(("127.0.0.1", gateway.port), WAIT_S)
+    connection.sendall(f"POST /transfers HTTP/1.1\r\nHost: a\r\n{head}{rest}".encode())
+    return connection
+
+
 def gateway_findings(site):
     done = site.cluster.run_here("doctor", "--check", "services", "-o", "json")
     return [one["code"] for one in json.loads(done.stdout)["findings"] if "gateway" in one["code"]]
@@ -88,7 +97,10 @@ def test_a_key_runs_once_through_both_gateways_and_belongs_to_its_caller(site, g
 
     with ThreadPoolExecutor(6) as threads:
         assert set(threads.map(pay, range(12))) == {(201, f"a{n}", f"a{n}", OPENING - 7) for n in range(3)}
-    assert problem(gateways[0].pay("a0", "same", 8, memo="")) == (422, "key_reused")
+    reused = gateways[0].pay("a0", "same", 8, memo="")
+    assert problem(reused) == (422, "key_reused")
+    assert reused.json()["answer_status"] == 201
+    assert reused.json()["answer"] == {"key": "same", "account": "a0", "balance": OPENING - 7}
     assert [one.balance("a0") for one in gateways] == [OPENING - 7, str(OPENING - 7)]
     assert b"eyJ" not in site.cluster.run_here("subscribe", "--no-follow").stdout.encode()
 
@@ -107,6 +119,91 @@ def test_a_token_with_a_thousand_groups_is_taken_in_pieces_and_warns(gateway):
     assert gateway.log.read_text().count("token_bytes") == 1
 
 
+def test_a_command_runs_from_its_whole_body_or_not_at_all(gateway):
+    body = '{"target": "till", "cents": 1}'
+    chunk = f"Transfer-Encoding: chunked\r\n\r\n{len(body):x}\r\n{body}\r\n"
+    # Each of these bodies is valid JSON as far as it has come.
+    for rest in (f"Content-Length: {len(body) + 1}\r\n\r\n{body}", chunk, f"{chunk}no size\r\n"):
+        with sent(gateway, "whole", "cut", rest) as one:
+            one.shutdown(socket.SHUT_WR)
+            assert one.recv(12) in (b"HTTP/1.1 400", b"")
+    # Java's client offers this upgrade with each first request.
+    h2c = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAEAAEAA\r\n"
+    length = f"Content-Length: {len(body)}\r\n\r\n"
+    ways = [
+        (h2c + length + body, ""),
+        (h2c + chunk, "0\r\n\r\n"),
+        (length, body),
+        (length + body[:9], body[9:]),
+    ]
+    for number, (first, later) in enumerate(ways):
+        with sent(gateway, "whole", str(number), first) as one:
+            assert gateway.client.get("/healthz").is_success
+            one.sendall(later.encode())
+            assert one.recv(12) == b"HTTP/1.1 201"
+    assert gateway.balance("whole") == OPENING - len(ways)
+
+
+def test_the_digest_of_a_request_is_that_of_the_first_release_with_keys(site, gateway):
+    body = b'{"target":"\\u00e4", "lines":[{"price":1.50}], "cents":3}'
+    assert gateway.client.post(
+        "/tr%61nsfers", content=body, headers=gateway.headers("digest", "k")
+    ).is_success
+    # Release 0.4.0 has hashed this text.
+    digest = hashlib.sha256(
+        '["POST","/transfers",{"cents":3,"lines":[{"price":"1.50"}],"target":"ä"}]'.encode()
+    )
+    with Client.from_directory(site.cluster.directory) as client, client.open_session("digest") as session:
+        repeat = Transfer(Request("k", "digest", (), digest.hexdigest()[:32]), "digest", "other", 9)
+        assert session.call("shop", repeat, Booked).balance == OPENING - 3
+
+
+def test_the_access_log_has_caller_route_and_position_and_nothing_that_a_client_has_written(site, gateway):
+    paid = gateway.pay("logged", "private-key", memo="private-memo")
+    asked = gateway.client.get(
+        "/accounts/private?in_euros=true", headers=gateway.headers("logged", roles=["staff"])
+    )
+    assert gateway.client.get("/private").status_code == 404
+    with gateway.client.stream("GET", "/events", params={"access_token": site.issuer.token("logged")}):
+        pass
+
+    def look():
+        lines = map(json.loads, gateway.access_log.read_text().split("\n")[:-1])
+        return own if len(own := [one for one in lines if one["caller"] == "logged"]) == 3 else None
+
+    positions = [int(one.headers["sequencer-position"]) for one in (paid, asked)]
+    assert 0 < positions[0] < positions[1]
+    assert [(one["route"], one["status"], one["position"]) for one in wait_for(look, "three lines")] == [
+        ("POST /transfers", 201, positions[0]),
+        ("GET /accounts/{account}", 200, positions[1]),
+        ("GET /events", 200, None),
+    ]
+    text = gateway.access_log.read_text()
+    assert "no_such_route" in text
+    assert not re.search("private|eyJ|in_euros", text)
+
+
+def test_a_stopping_process_answers_its_open_requests_on_both_kinds_of_address(site):
+    gateway, body = site.gateway("--host=::").ready(), '{"target": "till", "cents": 1}'
+    for host in ("127.0.0.1", "[::1]"):
+        assert [
+            gateway.client.get(f"http://{host}:{gateway.port}/{it}z").text for it in ("ready", "health")
+        ] == ["ok\n"] * 2
+    with sent(gateway, "last", "k", f"Expect: 100-continue\r\nContent-Length: {len(body)}\r\n\r\n") as one:
+        assert one.recv(100).startswith(b"HTTP/1.1 100")
+        gateway.process.terminate()
+
+        def is_closed():
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", gateway.port)) or None
+
+        wait_for(is_closed, "the closed port")
+        one.sendall(body.encode())
+        assert one.recv(12) == b"HTTP/1.1 201"
+    assert gateway.process.wait(WAIT_S) == 0
+    assert json.loads(gateway.access_log.read_text())["status"] == 201
+
+
 def test_refusals_failures_and_open_requests_are_told_apart(site, gateways):
     first, tight = gateways
     for _ in range(2):
@@ -118,6 +215,10 @@ def test_refusals_failures_and_open_requests_are_told_apart(site, gateways):
         "it",
     )
     assert (waiting.status_code, waiting.headers["retry-after"]) == (503, "1")
+    reused = [first.pay("b", key).json() for key in ("much", "bug", "open")]
+    assert [(one["code"], one.get("answer_status")) for one in reused] == [
+        ("key_reused", it) for it in (402, 500, None)
+    ]
     assert first.client.post("/touch", headers=first.headers("b")).status_code == 202
     assert first.balance("b") == OPENING
     metrics = first.probe("/metrics").text
@@ -188,10 +289,11 @@ def test_each_limit_refuses_only_its_caller(gateways):
     assert problem(first.client.get("/balance/")) == (404, "no_such_route")
     # This body passes the gateway, and exceeds a frame.
     assert problem(repeated(lambda: tight.pay("g", "large", memo="x" * (2**21 - 99))))[0] == 413
-    with socket.create_connection(("127.0.0.1", tight.port), WAIT_S) as slow:
-        head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-        slow.sendall(f"POST /transfers HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n{head}\r\n{{".encode())
-        assert slow.recv(4096).startswith(b"HTTP/1.1 408")
+    with (
+        sent(tight, "g", "k", "Content-Length: 9\r\n\r\n{") as slow,
+        sent(tight, "g", "k", "Content-Length: 9\r\n\r\n") as silent,
+    ):
+        assert slow.recv(12) == silent.recv(12) == b"HTTP/1.1 408"
     asking = {"headers": tight.headers("g"), "url": "/accounts/g"}
     with ThreadPoolExecutor(4) as threads:
         wait_for(
@@ -239,17 +341,21 @@ def test_a_stream_ends_with_its_token(gateway):
     assert all("data" not in one for one in wait_for(look, "the end of a stream"))
 
 
-def test_only_listed_sites_may_call(gateway):
-    def asked(origin):
-        headers = {"Origin": origin, "Access-Control-Request-Method": "POST"}
-        return gateway.client.options("/transfers", headers=headers).headers.get(
-            "access-control-allow-origin"
-        )
-
-    assert (asked("https://app.example.com"), asked("https://example.org")) == (
-        "https://app.example.com",
-        None,
+def test_only_listed_sites_may_call_and_they_may_send_any_header(gateway):
+    listed, names = "https://app.example.com", "authorization,idempotency-key,traceparent"
+    asking = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": names}
+    admitted, refused = (
+        gateway.client.options("/transfers", headers={"Origin": one, **asking})
+        for one in (listed, "https://example.org")
     )
+    assert (admitted.status_code, admitted.headers["access-control-allow-headers"]) == (200, names)
+    assert "POST" in admitted.headers["access-control-allow-methods"]
+    assert problem(refused) == (403, "forbidden")
+    assert "access-control-allow-origin" not in refused.headers
+    # A page must be able to read a refusal too.
+    for answer in (admitted, gateway.client.get("/balance", headers={"Origin": listed})):
+        assert answer.headers["access-control-allow-origin"] == listed
+        assert "Sequencer-Position" in answer.headers["access-control-expose-headers"]
 
 
 def test_a_browser_pays_and_shows_the_balance_live(site, gateway, chromium):
@@ -325,6 +431,7 @@ def test_changed_code_waits_until_the_service_reads_its_commands(site, gateway, 
     code.write_text(code.read_text().replace("    target: str\n", "    target: int\n"))
     changed = site.gateway(FOLDER=tmp_path)
     expected.expect(obstacle(changed, "Transfer"))
+    assert changed.probe("/role").json()["wait_reason"] == "conflict"
     with pytest.raises(httpx2.ConnectError):
         changed.balance("n")
     changed.kill()
@@ -370,15 +477,17 @@ def test_a_process_that_drains_ends_its_streams_and_still_answers(gateways):
         next(blocks)
         tight.process.send_signal(signal.SIGTERM)
         assert all("data" not in one for one in blocks)
-    assert tight.probe().status_code == 503
+    assert tight.probe().status_code == tight.client.get("/readyz").status_code == 503
     answer = repeated(lambda: tight.pay("o", "k"))
     assert (answer.status_code, answer.headers["connection"]) == (201, "close")
 
 
-def test_an_inactive_cluster_gets_no_command(site, gateway):
+def test_a_replaced_cluster_serves_nothing(site, gateway):
     with Client.from_directory(site.cluster.directory) as client:
         inner = client._inner
         native = NativeClient(inner._cluster, inner._addresses, role="operator")
     native.command(FrameKind.RETENTION, replaced_body())
     wait_for(lambda: any(one[0] == "answer" for one in native.poll(0.05)) or None, "the closing")
     wait_for(lambda: gateway.pay("p", "k").json().get("code") == "inactive" or None, "the refusal")
+    assert problem(gateway.client.get("/balance", headers=gateway.headers("p"))) == (503, "inactive")
+    assert [gateway.client.get(one).status_code for one in ("/readyz", "/healthz")] == [503, 200]

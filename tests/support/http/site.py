@@ -71,18 +71,19 @@ class Gateway:
         self.port, self.metrics_port = free_ports(2)
         self._variables = {name: str(value) for name, value in {**variables, "PORT": self.port}.items()}
         self.url, self.log = f"http://127.0.0.1:{self.port}", site.folder / f"gateway-{self.port}.log"
+        self.access_log = self.log.with_suffix(".jsonl")
         self.client = httpx2.Client(base_url=self.url, trust_env=False, timeout=WAIT_S)
         self.start()
 
     def start(self):
         """Start the process, without waiting for it."""
         words = ["http", f"--dir={self._site.cluster.directory}", f"--metrics=127.0.0.1:{self.metrics_port}"]
-        with self.log.open("ab") as log:
+        with self.log.open("ab") as log, self.access_log.open("ab") as access_log:
             self.process = subprocess.Popen(
                 [sys.executable, "-m", "sequencer.cli", *words, *self._options],
                 cwd=self._variables.get("FOLDER", self._site.folder),
                 env=os.environ | self._variables,
-                stdout=log,
+                stdout=access_log,
                 stderr=log,
             )
 

@@ -3,7 +3,6 @@
 Invariants:
 1. No command runs from a body that is incomplete.
 2. The digest of a request never changes between releases, neither ours nor the user's: a repeat must match it.
-3. No refusal claims that a key has not run, or advises a new one. Only the service knows.
 """
 
 import logging
@@ -26,7 +25,7 @@ from sequencer.http_gateway.cors import Cors
 from sequencer.http_gateway.figures import Figures
 from sequencer.http_gateway.openapi import KEY_PATTERN, document
 from sequencer.http_gateway.rates import Rates
-from sequencer.http_gateway.refusals import Refusal, invalid
+from sequencer.http_gateway.refusals import NO_STORE, POSITION, KeyReused, Refusal, invalid
 from sequencer.http_gateway.routes import DOCUMENT_PATH, PAGE_PATH, Route
 from sequencer.http_gateway.server import Exchange, Headers
 from sequencer.http_gateway.settings import STATUS_WITHOUT_ANSWER, HttpSettings
@@ -42,10 +41,8 @@ _SORTED: Final = msgspec.json.Encoder(order="sorted").encode
 _REQUESTS_MAX: Final = 4096
 _LIVE_PATH, _READY_PATH = "/healthz", "/readyz"
 _JSON: Final = b"content-type", b"application/json"
-_NO_STORE: Final = b"cache-control", b"no-store"
 _CLOSE: Final = b"connection", b"close"
-_HEALTHY: Final[tuple[Headers, bytes]] = ((b"content-type", b"text/plain"), _NO_STORE), b"ok\n"
-_POSITION: Final = b"sequencer-position"
+_HEALTHY: Final[tuple[Headers, bytes]] = ((b"content-type", b"text/plain"), NO_STORE), b"ok\n"
 
 
 class _Plan(NamedTuple):
@@ -124,7 +121,7 @@ class Gateway:
             else:
                 position = await self._pass_on(plan, route.inputs, exchange, in_path)
         except Refusal as refusal:
-            code = refusal.code
+            code, position = refusal.code, refusal.position
             self._answer(exchange, refusal.status, refusal.headers, refusal.body)
         except Exception:  # noqa: BLE001  # its command may have run, so the caller must repeat it
             _LOG.exception("a request has failed", extra={"facts": {"route": route and route.name}})
@@ -180,7 +177,7 @@ class Gateway:
         if scheme.lower() != "bearer":
             # `EventSource` cannot send a header.
             token = exchange.query().get("access_token", "") if route.inputs is None else ""
-        caller = await self._tokens.caller_of(token.strip())
+        caller = self._tokens.cached(token) or await self._tokens.caller_of(token.strip())
         exchange.caller = caller.name
         if not self._rates.admits(caller.name, time.monotonic()):
             raise Refusal(
@@ -219,23 +216,36 @@ class Gateway:
                 content, position = await self._cluster.command(
                     route.service, message, caller.name, has_key=plan.has_key
                 )
+        except KeyReused as refusal:
+            refusal.members = self._first_answer(plan, refusal.first)
+            raise
         finally:
             figures.requests -= 1
             if own := self._requests.pop(caller.name) - 1:
                 self._requests[caller.name] = own
-        at = _POSITION, b"%d" % position
+        at = POSITION, b"%d" % position
         if content is None:
             self._answer(exchange, STATUS_WITHOUT_ANSWER, (at,), b"")
         else:
-            status, body = self._result(plan, content)
-            self._answer(exchange, status, (_JSON, _NO_STORE, at), body)
+            status, body = self._result(plan, content, position)
+            self._answer(exchange, status, (_JSON, NO_STORE, at), body)
         return position
 
-    def _result(self, plan: _Plan, content: Content) -> tuple[int, bytes]:
+    def _first_answer(self, plan: _Plan, first: Content | None) -> dict[str, object]:
+        """Return the members of `key_reused` that have the first answer, which may be that of another route."""
+        if first is None:
+            return {}
+        plan = next((one for one in (plan, *self._plans) if one.has_key and first[0] in one.answers), plan)
+        try:
+            status, body = self._result(plan, first, None)
+        except Refusal as refusal:
+            status, body = refusal.status, refusal.body
+        return {"answer_status": status, "answer": msgspec.Raw(body)}
+
+    def _result(self, plan: _Plan, content: Content, position: int | None) -> tuple[int, bytes]:
         if not content[0]:
-            raise Refusal(
-                "not_handled", "The service has not run this request, and gives this answer to its repeats."
-            )
+            text = "The service has not run this request, and gives this answer to its repeats."
+            raise Refusal("not_handled", text, position=position)
         try:
             if (known := plan.answers.get(content[0])) is None:
                 raise RejectedError(f"Add the message of schema {content[0]} to the answers of the route.")
@@ -244,7 +254,7 @@ class Gateway:
             facts = {"route": plan.route.name, "why": str(error)}
             _LOG.error("an answer is not expected", extra={"facts": facts})
             text = "The request has an answer that this gateway cannot show. It may have taken effect; keep its key."
-            raise Refusal("unexpected_answer", text) from error
+            raise Refusal("unexpected_answer", text, position=position) from error
         return known[1], write_json(answer, integers_as_text=self._as_text)
 
 

@@ -29,7 +29,7 @@ from sequencer.client.declaring import Candidate
 from sequencer.client.messages import encode_message
 from sequencer.errors import RejectedError, RetryableError, SequencerError, SkippedError, TooLargeError
 from sequencer.http_gateway.queries import Queries
-from sequencer.http_gateway.refusals import Refusal, invalid
+from sequencer.http_gateway.refusals import KeyReused, Refusal, invalid
 from sequencer.state_machine.notices import Content
 from sequencer.types import Position
 
@@ -42,10 +42,9 @@ _DECLARE_EVERY_S: Final = 60.0
 """After an abandoned rollout, the catalogue names the code that still runs within this time."""
 _DECLARING_S: Final = 20.0
 _LOG_EVERY_S: Final = 10.0
-_SHUT: Final = "This site is fenced, or was replaced. Repeat the request at the active one."
+_INACTIVE: Final = "This site is not active. Repeat the request unchanged, later or at the active site."
 _REPLIES: Final = {
     "in_progress": "The request has begun, and has no answer yet. Repeat it with the same Idempotency-Key.",
-    "key_reused": "This Idempotency-Key belongs to another request. Use a new one.",
     "too_many_keys": "This caller has used too many keys. Repeat the request later, with the same Idempotency-Key.",
 }
 
@@ -55,6 +54,7 @@ class Cluster:
 
     Attributes:
         is_off: Whether the cluster is a copy or a drill, is fenced, or was replaced.
+        has_conflict: Whether it waits because its messages do not fit those of the services.
         is_shut: Whether it is fenced or replaced, so that callers belong at another site.
         on_shut: Called whenever a look at the cluster finds that.
     """
@@ -68,6 +68,7 @@ class Cluster:
         self._queries: defaultdict[str, Queries] = defaultdict(lambda: Queries(timeout_s))
         self._logged_s: dict[str, float] = {}
         self._waits_for, self.is_off, self.is_shut = "The cluster has not answered yet.", True, False
+        self.has_conflict = False
         self.on_shut: Callable[[], None] = lambda: None
 
     @property
@@ -79,7 +80,7 @@ class Cluster:
         """Return once this code may serve, and clients may send its commands, which are names by schema id."""
 
         async def tell(trouble: str) -> None:
-            self._waits_for = trouble
+            self._waits_for, self.has_conflict = trouble, bool(trouble)
 
         await wait_while_replaced(
             self.client, lambda why: setattr(self, "_waits_for", why or self._waits_for)
@@ -87,13 +88,13 @@ class Cluster:
         for look in itertools.count(1):
             await self._candidate.wait(tell)
             if why := self._unregistered(commands):
-                self._waits_for = why
+                await tell(why)
                 if look == _QUIET_LOOKS:
                     _LOG.warning("%s", why)
             elif await self._declare():
                 break
             await asyncio.sleep(_START_EVERY_S)
-        self._waits_for = ""
+        await tell("")
 
     def _unregistered(self, commands: Mapping[int, str]) -> str:
         catalogue = self._candidate.catalogue
@@ -174,7 +175,7 @@ class Cluster:
             Refusal: It has no answer.
         """
         if self.is_off:
-            raise Refusal("inactive", "This installation is not active, and takes no commands.")
+            raise Refusal("inactive", _INACTIVE)
         now = asyncio.get_running_loop().time
         until_s = now() + self._timeout_s
         try:
@@ -202,7 +203,9 @@ class Cluster:
                 ) from error
             raise self._refusal(error, "unknown_result", f"The result is unknown. {advice}.") from error
         if reply.answer is None:
-            raise Refusal(reply.state, _REPLIES[reply.state], wait_s=reply.wait_s or 1)
+            if reply.state == "key_reused":
+                raise KeyReused(reply.first, position)
+            raise Refusal(reply.state, _REPLIES[reply.state], wait_s=reply.wait_s or 1, position=position)
         return reply.answer, position
 
     async def query(self, service: str, message: Struct, caller: str) -> tuple[Content, Position]:
@@ -218,7 +221,7 @@ class Cluster:
             )
 
         if self.is_shut:
-            raise Refusal("inactive", _SHUT)
+            raise Refusal("inactive", _INACTIVE)
         try:
             found = await self._queries[service].ask(ask, caller)
         except (SequencerError, TimeoutError) as error:
@@ -227,7 +230,7 @@ class Cluster:
             raise self._refusal(error, "unavailable", "The query has had no answer. Repeat it.") from error
         if self.is_shut:
             # Another site may have changed this state.
-            raise Refusal("inactive", _SHUT)
+            raise Refusal("inactive", _INACTIVE)
         return (found.schema_id, found.schema_version, found.payload), found.position
 
     def _refusal(self, error: Exception, code: str, detail: str) -> Refusal:

@@ -36,4 +36,4 @@ class Cors:
         headers = [(b"access-control-allow-methods", self._methods), (b"access-control-max-age", b"600")]
         if asked := exchange.headers.get(b"access-control-request-headers"):
             headers.append((b"access-control-allow-headers", asked))
-        exchange.answer(204, headers, b"")
+        exchange.answer(200, headers, b"")

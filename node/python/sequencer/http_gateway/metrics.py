@@ -4,6 +4,7 @@
 | --- | --- |
 | `/healthz` | while the event loop runs |
 | `/readyz` | once the gateway serves, and until it drains; otherwise the text says why not |
+| `/role` | always, with that text and its kind, for the operator |
 """
 
 import asyncio
@@ -12,6 +13,7 @@ from collections.abc import Callable, Iterable
 from itertools import accumulate
 from typing import Final
 
+import msgspec
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -63,8 +65,11 @@ class HttpCollector(Collector):
             yield family
 
 
-def serve_metrics(collector: HttpCollector, why_not_ready: Callable[[], str], address: str) -> None:
+def serve_metrics(collector: HttpCollector, wait: Callable[[], tuple[str, str]], address: str) -> None:
     """Serve metrics and probes at host:port, in a separate thread. Call it in the event loop of the gateway.
+
+    Args:
+        wait: Returns the kind of the reason why the gateway is not ready, and its text, which is empty if it is ready.
 
     Raises:
         StartError: The port is in use, or the address is invalid.
@@ -80,12 +85,16 @@ def serve_metrics(collector: HttpCollector, why_not_ready: Callable[[], str], ad
         loop.call_later(1.0, beat)
 
     def is_ready() -> ProbeAnswer:
-        why = why_not_ready()
+        _, why = wait()
         return ProbeAnswer(not why, why or "ready")
+
+    def role(_: str) -> bytes:
+        reason, why = wait()
+        return msgspec.json.encode({"wait_reason": reason, "waits_for": why})
 
     beat()
     probes = {
         "/healthz": lambda: ProbeAnswer(time.monotonic() - turned_s < _STILL_S_MAX, "running"),
         "/readyz": is_ready,
     }
-    serve_probes(registry, probes, address, tls="")
+    serve_probes(registry, probes, address, {"/role": role}, tls="")

@@ -33,15 +33,19 @@ class HttpProcess:
     """One process of a gateway in the project of the current directory.
 
     Args:
+        port: Replaces that of the table.
         is_dev: Take plain names as tokens, and any free port if the configured one is in use.
 
     Raises:
         ConfigError: The table or the code is invalid, or the gateway could not check its callers.
     """
 
-    def __init__(self, project: Project, entry: HttpEntry, host: str, *, is_dev: bool) -> None:
+    def __init__(
+        self, project: Project, entry: HttpEntry, host: str, *, is_dev: bool, port: int | None = None
+    ) -> None:
         self._name, self._host, self._is_dev = entry.name, host, is_dev
         self._settings: HttpSettings = read_settings(entry)
+        self._port = self._settings.port if port is None else port
         if is_dev and host not in LOOPBACK:
             raise ConfigError("With --dev, anybody is any caller. So --host must be loopback.", path="host")
         if (tokens := self._settings.tokens) is None and not is_dev:
@@ -67,12 +71,16 @@ class HttpProcess:
         access_log = AccessLog(name, sys.stdout.fileno()) if _LOG.isEnabledFor(logging.INFO) else None
         server: Server | None = None
 
-        def why_not_ready() -> str:
+        def wait() -> tuple[str, str]:
             if stopping.is_set():
-                return "It is stopping."
+                return "", "It is stopping."
             if not tokens.is_ready:
-                return "The keys for tokens are not known yet; see tokens.keys."
-            return cluster.waits_for or ("It is starting." if server is None else "")
+                return "stopped" * bool(
+                    tokens.failures
+                ), "The keys for tokens are not known yet; see tokens.keys."
+            return "conflict" * cluster.has_conflict, cluster.waits_for or "It is starting." * (
+                server is None
+            )
 
         gateway = Gateway(
             name,
@@ -81,14 +89,14 @@ class HttpProcess:
             cluster,
             tokens,
             is_local=self._is_dev,
-            is_ready=lambda: not why_not_ready(),
+            is_ready=lambda: not wait()[1],
             access_log=access_log,
         )
         if metrics is not None:
             # Import the library of Prometheus only here, because it loads slowly.
             from sequencer.http_gateway.metrics import HttpCollector, serve_metrics
 
-            serve_metrics(HttpCollector(name, gateway.figures, tokens), why_not_ready, metrics)
+            serve_metrics(HttpCollector(name, gateway.figures, tokens), wait, metrics)
 
         async def serve() -> None:
             nonlocal server
@@ -124,7 +132,7 @@ class HttpProcess:
             await client.close()
 
     def _listen(self) -> socket.socket:
-        host, port = self._host, self._settings.port
+        host, port = self._host, self._port
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
             try:
@@ -137,7 +145,9 @@ class HttpProcess:
             text = (
                 f"Gateway {self._name} cannot listen on {host}:{port}: {getattr(error, 'strerror', error)}."
             )
-            raise StartError(f"{text} Free the port, or change `port` in its table.") from error
+            raise StartError(
+                f"{text} Free the port, or choose another with `port` in its table or with --port."
+            ) from error
         facts = {"port": listener.getsockname()[1], "wanted": port, "event": "listening"}
         _LOG.info("listening", extra={"facts": facts})
         return listener

@@ -9,16 +9,17 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, get_args
 
 import msgspec
 
+from sequencer._records._rules import Rules
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import Once, StateMachine
 from sequencer.state_machine._table_types import tables_of
 from sequencer.state_machine.messages import classes_in, is_message, schema_of
-from sequencer.state_machine.notices import Notice
+from sequencer.state_machine.notices import Content, Notice, ReplyState
 from sequencer.state_machine.requests import Requests, request_field
 
 if TYPE_CHECKING:
     from sequencer._native import ServiceClock
-    from sequencer.state_machine._running_context import Shared
+    from sequencer.state_machine._running_context import RunningContext
 
 KEYS_COPIED_S: Final = 10 * 3600
 """The clone for an export lives for 15 minutes. Meanwhile, writes copy the pages of about so long a span of keys."""
@@ -121,18 +122,28 @@ class Keys(NamedTuple):
     clock: ServiceClock
 
 
-def keys_of(struct: type[msgspec.Struct], once: Once, shared: Shared) -> Keys:
+def keys_of(struct: type[msgspec.Struct], once: Once, context: RunningContext) -> Keys:
     """Return the keys of one of the `keyed_messages`."""
+    shared = context._shared
     ((cls, name, _),) = declared_requests(list(shared.machines))
     keys_max = min(once.keys_max or NO_KEYS_MAX, NO_KEYS_MAX)
+    attributes = vars(shared.machines[cls])
+
+    def encode_reply(
+        caller: str, key: str, state: ReplyState, answer: Content | None, is_late: bool, wait_s: int
+    ) -> bytes:
+        has_first = state == "key_reused" and context._rules >= Rules.EXACT
+        first = attributes[name]._answer_of(caller, key) if has_first else None
+        return shared.encode_reply(caller, key, state, answer, is_late, wait_s, first)
+
     return Keys(
-        vars(shared.machines[cls]),
+        attributes,
         name,
         request_field(struct),
         once.keep_ns,
         keys_max,
         keys_max if once.keys_max else _EARLIER_KEYS_MAX,
-        shared.encode_reply,
+        encode_reply,
         _encode_skip,
         shared.clock,
     )

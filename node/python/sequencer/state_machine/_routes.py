@@ -122,7 +122,7 @@ def make_routes(
         )
     for struct, once in keyed_messages([type(machine) for machine in machines]).items():
         schema_id = schema_of(struct, struct.__qualname__).schema_id
-        messages[schema_id] = messages[schema_id]._replace(keys=keys_of(struct, once, contexts[0]._shared))
+        messages[schema_id] = messages[schema_id]._replace(keys=keys_of(struct, once, contexts[0]))
     return Routes(messages, queries, timers)
 
 

@@ -57,9 +57,10 @@ class Shared:
         answer: Content | None,
         is_late: bool = False,
         wait_s: int = 0,
+        first: Content | None = None,
     ) -> bytes:
         """Return the payload of a reply, or stop in front of an input whose reply the leader would refuse."""
-        if len(payload := encode(Reply(caller, key, state, answer, is_late, wait_s))) > self.bytes_max:
+        if len(payload := encode(Reply(caller, key, state, answer, is_late, wait_s, first))) > self.bytes_max:
             raise _too_large("the answer and its key make a reply", len(payload), self.bytes_max)
         return payload
 

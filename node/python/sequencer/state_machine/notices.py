@@ -88,6 +88,8 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
         answer: With the state `answered`: the first answer, or the notice, as it was emitted.
         is_late: Whether a later handler or a timer has answered. Any other reply has an attempt as its cause.
         wait_s: With `too_many_keys`: seconds until the caller may use new keys; 0 under rules before the exact ones.
+        first: With `key_reused`, under the exact rules: the answer of the request that has used the key, if it has one.
+            In `answer`, a client of an earlier release would take it for its own.
     """
 
     caller: str
@@ -96,6 +98,7 @@ class Reply(msgspec.Struct, frozen=True, tag="reply", omit_defaults=True, gc=Fal
     answer: Content | None = None
     is_late: bool = False
     wait_s: int = 0
+    first: Content | None = None
 
     def decode[A: msgspec.Struct](self, answers: TypeForm[A]) -> A | None:
         """Return the answer if it has one of these classes, such as `Booked | Refused`; otherwise None."""

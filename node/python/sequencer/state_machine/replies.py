@@ -47,13 +47,14 @@ def _error_of(reply: Reply, service: int | str, position: Position, what: str) -
         step = Step("Repeat the call later with this key, or raise `keys_max` of the handler.")
         problem = Problem("too_many_keys", text, facts, (step,))
         return problem.error(BackpressureError, retry_after_s=reply.wait_s or 60.0, kind=problem.code)
-    step = Step("Give each request a key of its own.")
     if reply.state == "key_reused":
-        text = (
-            f"Service {service} has not run {what}, because the key {reply.key!r} belongs to another request."
+        text = f"A request with the key {reply.key!r} has run in service {service}, and this {what} differs."
+        step = Step(
+            "If this is a repeat, send the first message unchanged, which returns its answer: with another key, it "
+            "would run twice. Different requests need different keys."
         )
-        problem = Problem("key_reused", text, facts, (step,))
     else:
         text = f"Service {service} has not run {what}, because its key is empty."
-        problem = Problem("key_missing", text, facts, (step,))
+        step = Step("Give each request a key of its own.")
+    problem = Problem(reply.state, text, facts, (step,))
     return problem.error(RejectedError, kind=problem.code, facts=facts)

@@ -4,6 +4,7 @@
 """
 
 import hashlib
+import struct
 from collections.abc import Iterator
 from datetime import datetime
 from functools import cache
@@ -19,12 +20,15 @@ from sequencer.state_machine.tables import BaseTable
 
 if TYPE_CHECKING:
     from sequencer.state_machine._context import Context
+    from sequencer.state_machine.notices import Content
 
 
 ANSWER_BYTES_MAX: Final = 512 << 10
 """Unlike the limit of the log, this is the same everywhere, so a service may refuse the request and go on."""
 NAME_LENGTH_MAX: Final = 255
 ROW_TYPES: Final = tuple[int, str, str], bytes
+_ANSWERED: Final = struct.Struct("<16x?HH")
+"""Start of a key's row: the digest, whether it has an answer, and the schema id and version of that."""
 Name = Annotated[str, msgspec.Meta(max_length=NAME_LENGTH_MAX)]
 
 
@@ -95,6 +99,12 @@ class Requests[A](BaseTable):
                 request.caller, request.key, "answered", content, is_late=True
             )
             context._append(0, 0, reply)
+
+    def _answer_of(self, caller: str, key: str) -> Content | None:
+        """Return the answer of a key that is known; None while it has none."""
+        row: bytes = self._get_at((0, caller, key), 0)
+        has_answer, schema_id, version = _ANSWERED.unpack_from(row)
+        return (schema_id, version, row[_ANSWERED.size :]) if has_answer else None
 
     def unanswered(self) -> Iterator[tuple[Request, datetime]]:
         """Yield key and caller of each request that waits for its answer, with its time; the oldest first."""

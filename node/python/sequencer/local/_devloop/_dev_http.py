@@ -29,10 +29,12 @@ class HttpSupervisor(EdgeSupervisor[HttpEntry]):
 
     def _read(self, instance: str, process: Process, lines: list[str]) -> None:
         for line in lines:
-            if not has_event(line, "listening"):
-                self._show(process, [line])
-                continue
             fields = read_fields(line)
+            if not has_event(line, "listening"):
+                # The access log stays in the file: under load, it would bury all other lines.
+                if "duration_us" not in fields:
+                    self._show(process, [line])
+                continue
             self._active, port, wanted = instance, int(fields["port"]), int(fields["wanted"])
             text = f"{self._title(instance)} listens at http://127.0.0.1:{port}"
             text += "" if wanted in (port, 0) else f", because port {wanted} is in use"
