@@ -1,7 +1,4 @@
-"""Measures the HTTP gateway, `once`, and calls with results, each in turn with its peers. Prints lines of JSON.
-
-The row `http` needs wrk.
-"""
+"""Measures `once`, and calls with results, each in turn with its peers. Prints lines of JSON."""
 
 import argparse
 import asyncio
@@ -10,7 +7,6 @@ import gc
 import json
 import os
 import statistics
-import subprocess
 import tempfile
 import uuid
 from collections.abc import Callable, Iterator, Mapping
@@ -22,9 +18,7 @@ import msgspec
 import psutil
 from sequencer import Request, StateMachine
 from sequencer.client import Client
-from sequencer.local import free_ports
 from sequencer.state_machine import Kernel
-from support.http.site import AUDIENCE, ISSUER, Issuer
 from support.processes.dev_cluster import running
 
 from bench import kernel
@@ -32,38 +26,10 @@ from bench.request_load import parts
 
 Figures = dict[str, float]
 
-_CONNECTIONS: Final = 64
 _PROJECT: Final = """
 [tool.sequencer]
-services.ledger = {{ entrypoints = ["bench.request_load.parts:Once"], clientSchemas = [1] }}
-services.checkouts = {{ entrypoints = ["bench.request_load.parts:Checkouts"], clientSchemas = [4, 6, 7] }}
+services.checkouts = { entrypoints = ["bench.request_load.parts:Checkouts"], clientSchemas = [4, 6, 7] }
 readers.cards.entrypoint = "bench.request_load.parts:Cards"
-
-[tool.sequencer.http.api]
-port = {gateway}
-tokens = {{ issuer = "{issuer}", audience = "{audience}", keys = "keys.json" }}
-may_halt = ["ledger"]
-limits.rate = 1000000
-routes."POST /transfers" = {{ command = "Transfer", owner = "source", answers = {{ Booked = 201 }} }}
-"""
-_PEER: Final = """
-[tool.sequencer.programs.{name}]
-command = ["python", "-m", "uvicorn", "bench.request_load.front_ends:{name}", "--port={port}", "--log-level=error", "--no-access-log", "--no-proxy-headers", "--no-server-header"]
-port = {port}
-"""  # noqa: E501
-_LOAD: Final = """
-wrk.method, wrk.body, number = "POST", '{{"target": "bob", "cents": 1}}', 0
-wrk.headers["Authorization"], wrk.headers["Content-Type"] = "Bearer {token}", "application/json"
-function request()
-  number = number + 1
-  wrk.headers["Idempotency-Key"] = "{run}-" .. number
-  return wrk.format()
-end
-function done(all, latency)
-  assert(all.errors.status + all.errors.timeout + all.errors.read == 0, "some requests have failed")
-  print(string.format('{{"per_s": %f, "p50_ms": %f, "p99_ms": %f}}',
-    all.requests / all.duration * 1e6, latency:percentile(50) / 1e3, latency:percentile(99) / 1e3))
-end
 """
 
 
@@ -80,25 +46,13 @@ def compare(row: str, sides: Mapping[str, Callable[[], Figures]], rounds: int) -
 
 
 @contextlib.contextmanager
-def project(issuer: Issuer, *options: str) -> Iterator[dict[str, int]]:
-    """Run all parts in the current directory, and yield the port of each front end."""
-    ports = dict(zip(("gateway", "echo", "handmade"), free_ports(3), strict=True))
-    text = _PROJECT.format(gateway=ports["gateway"], issuer=ISSUER, audience=AUDIENCE)
-    text += "".join(_PEER.format(name=name, port=ports[name]) for name in ("echo", "handmade"))
+def project(*options: str) -> Iterator[None]:
+    """Run the service and its reader in a temporary directory, which is the current one meanwhile."""
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        Path("pyproject.toml").write_text(text, encoding="utf-8")
-        Path("keys.json").write_text(json.dumps({"keys": [issuer.public]}), encoding="utf-8")
+        Path("pyproject.toml").write_text(_PROJECT, encoding="utf-8")
         with running(Path(".sequencer"), *options) as cluster:
             cluster.event("ready")
-            yield ports
-
-
-def load(port: int, token: str, connections: int) -> Figures:
-    """Send transfers with new keys for five seconds."""
-    Path("load.lua").write_text(_LOAD.format(token=token, run=uuid.uuid4().hex[:24]), encoding="utf-8")
-    words = ["wrk", "-t1", f"-c{connections}", "-d5", "-s", "load.lua", f"http://127.0.0.1:{port}/transfers"]
-    figures: Figures = json.loads(subprocess.check_output(words, text=True).splitlines()[-1])
-    return figures
+            yield
 
 
 def handle(machine: type[StateMachine]) -> Figures:
@@ -150,11 +104,11 @@ async def call_bare(count: int) -> Figures:
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rows", nargs="*", help="once, http or calls; all by default")
+    parser.add_argument("rows", nargs="*", help="once or calls; both by default")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--nodes", type=int, default=3)
-    wishes, issuer = parser.parse_args(), Issuer()
-    rows = wishes.rows or ["once", "http", "calls"]
+    wishes = parser.parse_args()
+    rows = wishes.rows or ["once", "calls"]
     if "once" in rows:
         print(json.dumps({"row": "once", "bytes_for_each_key": key_bytes()}))
         compare(
@@ -162,15 +116,10 @@ def main() -> None:
             {one.__name__: partial(handle, one) for one in (parts.Once, parts.ByHand, parts.ByHandWithLimit)},
             wishes.rounds,
         )
-    if {"http", "calls"}.isdisjoint(rows):
-        return
-    with project(issuer, f"--nodes={wishes.nodes}") as ports:
-        if "calls" in rows:
+    if "calls" in rows:
+        with project(f"--nodes={wishes.nodes}"):
             sides = {one.__name__: lambda one=one: asyncio.run(one(8000)) for one in (call_out, call_bare)}
             compare("calls", sides, wishes.rounds)
-        for count in (_CONNECTIONS, 1) if "http" in rows else ():
-            loads = {name: partial(load, port, issuer.token("ann"), count) for name, port in ports.items()}
-            compare(f"http, {count} connections", loads, wishes.rounds)
 
 
 if __name__ == "__main__":

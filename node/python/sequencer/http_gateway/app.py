@@ -266,7 +266,7 @@ def _plan_of(route: Route) -> _Plan:
 def _match(pattern: Sequence[str], segments: Sequence[str]) -> dict[str, str] | None:
     found = {}
     for wanted, given in zip(pattern, segments, strict=True):
-        if given and wanted.startswith("{"):
+        if wanted.startswith("{"):
             found[wanted[1:-1]] = given
         elif wanted != given:
             return None

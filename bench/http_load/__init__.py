@@ -1,0 +1,1 @@
+"""The systems and the load of `bench.http`."""
