@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
+from msgspec import inspect
 
 from sequencer._decimals import describe_unfit_payload
 from sequencer.client._calls import Route, Where
@@ -17,6 +18,7 @@ from sequencer.client.messages import decode_answer
 from sequencer.errors import RejectedError, SequencerError
 from sequencer.state_machine.notices import Reply, read_notice
 from sequencer.state_machine.replies import answer_in, no_reply
+from sequencer.state_machine.time_zones import types_in
 from sequencer.types import Position
 
 if TYPE_CHECKING:
@@ -25,12 +27,20 @@ if TYPE_CHECKING:
     from sequencer._native import _CallAnswer as CallAnswer
     from sequencer.client._session import Session
 
+_WITH_DECIMALS = inspect.DecimalType, inspect.AnyType, inspect.CustomType
+
 
 class _ReplyRoute(Route):
-    """Route whose result is the reply to one attempt, with the position of that attempt."""
+    """Route whose result is the reply to one attempt, with the position of that attempt.
+
+    Attributes:
+        has_decimals: Whether a message of its class can have one. The search costs as much as the rest of a call.
+    """
 
     def __init__(self, service: int | str, kind: type[msgspec.Struct]) -> None:
         super().__init__(service, kind, Reply, False, False)
+        inner = types_in(inspect.type_info(kind), set())
+        self.has_decimals = any(isinstance(one, _WITH_DECIMALS) for one in inner)
 
     def _accepted(self) -> dict[tuple[int, int], Callable[[bytes], Any]]:
         # A call gets each output without a schema.
@@ -62,7 +72,8 @@ async def await_reply(
         As `Session.call`.
     """
     route, began_s = _route_of(service, type(message)), asyncio.get_running_loop().time()
-    if why := describe_unfit_payload(message, payload := route.encode(message)):
+    payload = route.encode(message)
+    if route.has_decimals and (why := describe_unfit_payload(message, payload)):
         # The service would send only a notice, which cannot speak for an earlier attempt.
         raise RejectedError(f"{type(message).__qualname__} was not sent: {why}.", kind="invalid_message")
     state, caller = session._standing, getattr(message, route.request).caller
