@@ -304,7 +304,7 @@ def test_each_limit_refuses_only_its_caller(gateways):
     with contextlib.ExitStack() as stack:
         for _ in range(3):
             stack.enter_context(first.events("g"))
-        assert problem(first.client.get("/events", headers=headers)) == (429, "too_many_streams")
+        assert first.client.get("/events", headers=headers).text.startswith(": too_many_streams:")
         stack.enter_context(first.events("h"))
     wait_for(
         lambda: 'open_streams{gateway="api"} 0' in first.probe("/metrics").text or None, "closed streams"

@@ -115,14 +115,13 @@ class Gateway:
                 plan, in_path = found
             route = plan.route
             if route.inputs is None:
-                if self._is_draining:
-                    exchange.added = (*exchange.added, _CLOSE)
                 await self.streams.serve(route, exchange)
             else:
                 position = await self._pass_on(plan, route.inputs, exchange, in_path)
         except Refusal as refusal:
             code, position = refusal.code, refusal.position
-            self._answer(exchange, refusal.status, refusal.headers, refusal.body)
+            if not exchange.status:
+                self._answer(exchange, refusal.status, refusal.headers, refusal.body)
         except Exception:  # noqa: BLE001  # its command may have run, so the caller must repeat it
             _LOG.exception("a request has failed", extra={"facts": {"route": route and route.name}})
             failure = Refusal("unknown_result", "The result is unknown. Repeat the request unchanged.")

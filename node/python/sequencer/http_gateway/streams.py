@@ -1,32 +1,53 @@
-"""Sends event streams to their clients."""
+"""Admits event streams, and connects them to their clients.
+
+Invariant: the streams of a process fit into its memory and its open files, also if no client reads. A stream has no
+buffer of its own, so it costs at most `STREAM_BYTES`. It keeps its place while a write waits, because the server frees
+its buffer only with the connection.
+"""
 
 import asyncio
-import contextlib
+import logging
 import re
+import resource
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from sequencer.http_gateway.cluster import Cluster
-from sequencer.http_gateway.events import Events, Stream
+from sequencer.http_gateway.events import Events
 from sequencer.http_gateway.figures import Figures
-from sequencer.http_gateway.refusals import Refusal, invalid
+from sequencer.http_gateway.refusals import REPEATED, Refusal, invalid
 from sequencer.http_gateway.routes import Route
 from sequencer.http_gateway.server import Exchange
 from sequencer.http_gateway.settings import HttpSettings
 from sequencer.http_gateway.tokens import Caller
+from sequencer.service._process_figures import ProcessFigures
 
-_STREAMS_MAX: Final = 10_000
-_HEARTBEAT_S: Final = 15.0
-_HEADERS: Final = [
+_LOG = logging.getLogger(__name__)
+STREAMS_MAX: Final = 10_000
+STREAM_BYTES: Final = 120 << 10
+"""Its objects and its connection, the pieces that the server holds, and one unsent segment in the kernel."""
+OTHER_BYTES: Final = 352 << 20
+"""The program, the cache of tokens, the index of events, and the wide pieces."""
+_OTHER_FILES: Final = 4352
+"""One for each open request, and some for the cluster."""
+_HEADERS: Final = (
     (b"content-type", b"text/event-stream"),
     (b"cache-control", b"no-store"),
     (b"x-accel-buffering", b"no"),
-]
+    # The connection would otherwise take a file without being counted.
+    (b"connection", b"close"),
+)
 
 type Admit = Callable[[Route, Exchange], Awaitable[Caller]]
 """Checks token, rate and role of a request, and returns its caller, or raises a `Refusal`."""
+
+
+def streams_max(memory_bytes: int, files: int) -> int:
+    """Return the number of streams for a process with these limits."""
+    memory_bytes = max(memory_bytes - OTHER_BYTES, memory_bytes // 8)
+    return min(STREAMS_MAX, memory_bytes // STREAM_BYTES, max(files - _OTHER_FILES, files // 2))
 
 
 class Streams:
@@ -43,7 +64,12 @@ class Streams:
         self._limits, self._figures, self._admit = settings.limits, figures, admit
         self._events = Events(cluster, routes, integers_as_text=settings.integers == "text")
         self._open: Counter[str] = Counter()
-        self._is_draining = False
+        self._is_draining = self._has_warned = False
+        self._room = {
+            "memory_bytes": ProcessFigures().memory_limit_bytes,
+            "files": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+        }
+        self._max = streams_max(**self._room)
 
     @property
     def is_ready(self) -> bool:
@@ -63,46 +89,54 @@ class Streams:
         """Send a stream until it ends.
 
         Raises:
-            Refusal: It does not begin.
+            Refusal: It does not begin. If the reason will pass, the request has its answer already.
         """
-        caller = await self._admit(route, exchange)
-        after = exchange.headers.get(b"last-event-id", b"").decode("latin-1")
-        after = after or exchange.query().get("after", "")
-        if after and not (re.fullmatch("[0-9]{1,19}", after) and int(after) < 2**63):
-            raise invalid("Last-Event-ID and `after` take the id of an event.")
-        if self._open[caller.name] >= self._limits.streams or self._figures.streams >= _STREAMS_MAX:
-            raise Refusal("too_many_streams", "Too many streams are open. Close one, or come back later.")
-        self._open[caller.name] += 1
-        self._figures.streams += 1
+        # All clients of another process may arrive at once, and each has a token to check.
+        await self._events.turn()
         try:
-            async with self._events.join(route, caller.name, int(after) if after else None) as stream:
-                exchange.watch(stream.end)
-                # A client that does not read loses its connection.
-                with contextlib.suppress(TimeoutError):
-                    await self._send(stream, caller, exchange)
-        finally:
-            self._figures.streams -= 1
-            self._open[caller.name] -= 1
-            if not self._open[caller.name]:
-                del self._open[caller.name]
+            caller = await self._admit(route, exchange)
+            after = _after_of(exchange)
+            self._check_room(caller)
+            self._open[caller.name] += 1
+            self._figures.streams += 1
+            try:
+                await self._send(route, caller, after, exchange)
+            finally:
+                self._figures.streams -= 1
+                self._open[caller.name] -= 1
+                if not self._open[caller.name]:
+                    del self._open[caller.name]
+        except Refusal as refusal:
+            if refusal.status in REPEATED:
+                # After any other status, a browser never comes back.
+                exchange.answer(200, _HEADERS, f": {refusal.code}: {refusal}\nretry: 2000\n\n".encode())
+            raise
 
-    async def _send(self, stream: Stream, caller: Caller, exchange: Exchange) -> None:
-        async def write(text: bytes, *, is_last: bool = False) -> None:
-            async with asyncio.timeout(self._limits.timeout_s):
-                await exchange.write(text, is_last=is_last)
+    def _check_room(self, caller: Caller) -> None:
+        if self._figures.streams >= self._max * 0.8 and not self._has_warned:
+            self._has_warned = True
+            facts = {"open": self._figures.streams, "limit": self._max, **self._room}
+            _LOG.warning("event streams approach their limit; add processes", extra={"facts": facts})
+        if self._open[caller.name] >= self._limits.streams or self._figures.streams >= self._max:
+            raise Refusal("too_many_streams", "Too many streams are open. Close one, or come back later.")
 
-        exchange.begin(200, _HEADERS)
-        first = b"retry: 1000\n\n"
-        while (left_s := caller.expires_s - time.time()) > 0:
-            self._events.advance(stream)
-            is_last, text = stream.is_over or self._is_draining, stream.take()
-            if first or is_last or not text:
-                text = b"%s%sid: %d\n\n" % (first, text, stream.position)
-            await write(text)
-            if is_last:
-                break
-            first = b""
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(left_s, _HEARTBEAT_S)):
-                    await stream.changed.wait()
-        await write(b"", is_last=True)
+    async def _send(self, route: Route, caller: Caller, after: int | None, exchange: Exchange) -> None:
+        events, loop = self._events, asyncio.get_running_loop()
+        async with events.join(route, caller.accounts, after) as stream:
+            if self._is_draining:
+                raise Refusal("unavailable", "This process is stopping. Come back with the same id.")
+            exchange.watch(lambda: events.end(stream))
+            expiry = loop.call_later(min(caller.expires_s - time.time(), 2**30), events.end, stream)
+            try:
+                exchange.begin(200, _HEADERS)
+                await events.send(stream, exchange.write)
+                await exchange.write(b"", is_last=True)
+            finally:
+                expiry.cancel()
+
+
+def _after_of(exchange: Exchange) -> int | None:
+    after = exchange.headers.get(b"last-event-id", b"").decode("latin-1") or exchange.query().get("after", "")
+    if after and not (re.fullmatch("[0-9]{1,19}", after) and int(after) < 2**63):
+        raise invalid("Last-Event-ID and `after` take the id of an event.")
+    return int(after) if after else None
