@@ -8,6 +8,7 @@ import argparse
 import asyncio
 import contextlib
 import json
+import os
 import re
 import socket
 import tempfile
@@ -42,7 +43,9 @@ class Follower(asyncio.Protocol):
         self.is_open, self._rest = False, b""
         transport, _ = await asyncio.get_running_loop().create_connection(lambda: self, "127.0.0.1", port)
         # HTTP/1.0 has no chunks.
-        transport.write(f"GET /events?access_token={self.token}&after={self.after.decode()} HTTP/1.0\r\n\r\n".encode())
+        transport.write(
+            f"GET /events?access_token={self.token}&after={self.after.decode()} HTTP/1.0\r\n\r\n".encode()
+        )
 
     def data_received(self, data: bytes) -> None:
         """Note the complete events."""
@@ -54,11 +57,16 @@ class Follower(asyncio.Protocol):
 
 def probe(port: int, token: str, done: Path) -> list[float]:
     """Return the waits of queries until a file exists, on one kept connection and on new ones in turn."""
-    request, waits = f"GET /balance HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {token}\r\n\r\n".encode(), []
+    request = f"GET /balance HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {token}\r\n\r\n".encode()
+    waits: list[float] = []
     with socket.create_connection(("127.0.0.1", port), _LIMIT_S) as kept:
         while not done.exists():
             began_s = time.monotonic()
-            with kept.dup() if len(waits) % 2 else socket.create_connection(kept.getpeername(), _LIMIT_S) as one:
+            with (
+                kept.dup()
+                if len(waits) % 2
+                else socket.create_connection(kept.getpeername(), _LIMIT_S) as one
+            ):
                 one.sendall(request)
                 answer = one.recv(4096)
                 while not answer.endswith(b"}"):
@@ -72,7 +80,7 @@ def probe(port: int, token: str, done: Path) -> list[float]:
 
 async def resume(site: Site, session: Session, count: int, rate: int) -> dict[str, float]:
     """Kill the gateway of all streams under load, and let them resume together at one that has had no stream."""
-    first, second = (one.ready() for one in [site.gateway(TIMEOUT=_TIMEOUT_S) for _ in range(2)])
+    first, second = _start(site), _start(site)
     followers = [Follower(site.issuer.token(f"user-{number}")) for number in range(count)]
     now, sent = time.monotonic, 0
 
@@ -94,10 +102,11 @@ async def resume(site: Site, session: Session, count: int, rate: int) -> dict[st
     await connect_all(first)
     booking, done = asyncio.create_task(book()), site.folder / "done"
     with ProcessPoolExecutor(1) as pool:
+        await asyncio.wrap_future(pool.submit(os.getpid))  # It has started.
         probing = pool.submit(probe, second.port, site.issuer.token("probe"), done)
         try:
             await asyncio.sleep(10)
-            first.kill()
+            first.process.kill()
             await asyncio.sleep(1)
             began_s, used_s = now(), _cpu_s(second)
             await connect_all(second)
@@ -108,7 +117,7 @@ async def resume(site: Site, session: Session, count: int, rate: int) -> dict[st
         finally:
             done.touch()
         waits = await asyncio.wrap_future(probing)
-    second.kill()
+    second.process.kill()
     if any(one.keys != list(range(number, sent, count)) for number, one in enumerate(followers)):
         raise RuntimeError("A stream has a gap or a double.")
     return {
@@ -121,16 +130,17 @@ async def resume(site: Site, session: Session, count: int, rate: int) -> dict[st
 
 async def unread(site: Site, session: Session, count: int) -> dict[str, float]:
     """Send all events to streams that nobody reads, until the gateway can write no more."""
-    gateway = site.gateway(TIMEOUT=_TIMEOUT_S).ready()
+    gateway = _start(site)
     process = psutil.Process(gateway.process.pid)
     before = process.memory_info().rss
     with contextlib.ExitStack() as stack:
         for number in range(count):
             stack.enter_context(open_stream(gateway.port, "/all", site.issuer.token(f"user-{number}")))
-        for number in range(2000):
-            transfer = Transfer(Request(f"unread-{number}".ljust(128, "x"), "a"), "a" * 250, "till", 1)
+        requests = (Request(f"unread-{number}".ljust(128, "x"), "a") for number in range(2000))
+        *transfers, last = (Transfer(one, "a" * 250, "till", 1) for one in requests)
+        for transfer in transfers:
             session.publish_nowait(transfer)
-        await session.call("shop", transfer, Booked, timeout_s=_LIMIT_S)
+        await session.call("shop", last, Booked, timeout_s=_LIMIT_S)
         peak, used_s = (0, 0, 0), -1.0
         while _cpu_s(gateway) - used_s > 0.2:
             used_s = _cpu_s(gateway)
@@ -138,10 +148,15 @@ async def unread(site: Site, session: Session, count: int) -> dict[str, float]:
             resident, queued = process.memory_info().rss, sum(unsent_bytes(gateway.port))
             peak = max(peak, (resident + queued, resident, queued))
         still_open = len(unsent_bytes(gateway.port))
-    gateway.kill()
+    gateway.process.kill()
     sizes = dict(zip(("total_mib", "resident_mib", "kernel_mib"), peak, strict=True))
     sizes |= {"idle_mib": before, "budget_mib": OTHER_BYTES + count * STREAM_BYTES}
     return {"still_open": still_open} | {name: size / 2**20 for name, size in sizes.items()}
+
+
+def _start(site: Site) -> Gateway:
+    gateway: Gateway = site.gateway(TIMEOUT=_TIMEOUT_S).ready()  # type: ignore[no-untyped-call]
+    return gateway
 
 
 def _cpu_s(gateway: Gateway) -> float:
@@ -154,7 +169,9 @@ async def measure(site: Site, rows: list[str], count: int, rate: int) -> None:
         session = await client.open_session("load")
         for row in rows:
             async with asyncio.timeout(_LIMIT_S):
-                found = await (resume(site, session, count, rate) if row == "resume" else unread(site, session, count))
+                found = await (
+                    resume(site, session, count, rate) if row == "resume" else unread(site, session, count)
+                )
             figures = {name: round(value, 3) for name, value in found.items()}
             print(json.dumps({"row": row, "streams": count, **figures}), flush=True)
 
@@ -167,7 +184,12 @@ def main() -> None:
     parser.add_argument("--rate", type=int, default=800, help="events in a second, while streams resume")
     options = parser.parse_args()
     raise_descriptor_limit()
-    with tempfile.TemporaryDirectory() as folder, Site(Path(folder), "--nodes=1", "--durability=memory") as site:
+    # `sequencer dev` would search these folders for code that emits a `Transfer`.
+    os.environ.pop("PYTHONPATH", None)
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        Site(Path(folder), "--nodes=1", "--durability=memory") as site,  # type: ignore[no-untyped-call]
+    ):
         with (site.folder / "pyproject.toml").open("a") as project:
             project.write(_EVERYBODY)
         asyncio.run(measure(site, options.rows, options.streams, options.rate))

@@ -86,9 +86,8 @@ class Log:
 
     async def _follow(self, position, at=None):
         dice, site = self.dice, len(self.restores)
-        if position not in (self.end, *(one.position for one in self.restores)):
-            if position not in self.positions:
-                raise SubscriptionEndedError("", reason="no_such_position", position=self.end)
+        if position not in (self.end, *(one.position for one in self.restores), *self.positions):
+            raise SubscriptionEndedError("", reason="no_such_position", position=self.end)
         while True:
             await asyncio.sleep(dice.choice((0, 0, 0.001, 0.02)))
             while position >= self.end:
@@ -161,7 +160,8 @@ class Client:
         *blocks, self.unread = self.unread.split(b"\n\n")
         for block in blocks:
             lines = [line.split(":", 1) for line in block.decode().split("\n")]
-            assert len(fields := dict(lines)) == len(lines)
+            fields = dict(lines)
+            assert len(fields) == len(lines)
             self.after = int(fields["id"])
             self.begin = self.after if self.begin is None else self.begin
             if fields["event"] == " Paid":
@@ -245,7 +245,9 @@ def test_a_stream_has_exactly_the_events_of_its_owners(seed):
                 if step % 25 == 24:
                     after = dice.choice((None, log.end, dice.choice(log.positions)))
                     owners = dice.choices(OWNERS, k=dice.randint(0, 3))
-                    start(dice.choice((SENT, RECEIVED, *ROUTES)), owners, after, trouble=dice.choice((0, 0.1)))
+                    start(
+                        dice.choice((SENT, RECEIVED, *ROUTES)), owners, after, trouble=dice.choice((0, 0.1))
+                    )
                 if step == 150 and seed % 4 == 1:
                     log.start = dice.choice(log.positions)
                 if step == 200 and seed % 4 >= 2:
