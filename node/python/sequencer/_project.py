@@ -30,7 +30,20 @@ _FIELDS: Final[Mapping[str, Collection[str]]] = {
     "readers": _SPEC_FIELDS - _OF_MACHINES - {"network"} | {"entrypoint", "needs"},
     "programs": {"command", "env", "needs", "port"},
 }
-HTTP_POD_FIELDS: Final = frozenset({"env", "envFrom", "imagePullSecrets", "replicas", "resources"})
+HTTP_POD_FIELDS: Final = frozenset(
+    {
+        "args",
+        "env",
+        "envFrom",
+        "imagePullPolicy",
+        "imagePullSecrets",
+        "mounts",
+        "network",
+        "paused",
+        "placement",
+    }
+    | {"pod", "publish", "replicas", "resources", "restart", "terminationGraceSeconds"}
+)
 """Fields of an HTTP gateway that only `sequencer manifests` uses. The gateway checks the others."""
 _NAME: Final = re.compile(r"[a-z]([-a-z0-9]{0,38}[a-z0-9])?")
 _ENTRYPOINT: Final = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*", re.ASCII)

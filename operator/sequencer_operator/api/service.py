@@ -1,9 +1,9 @@
 """`StateMachineService`: replicas of state machines, of a gateway or of a reader, which follow the log of a cluster."""
 
 from enum import StrEnum
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
-from pydantic import ConfigDict, Field
+from pydantic import ConfigDict, Field, model_validator
 
 from sequencer_operator.api.common import (
     IS_KNOWN,
@@ -25,6 +25,8 @@ from sequencer_operator.api.external import SourceRanges
 from sequencer_operator.api.pods import EnvironmentVariable, Mount, Pod, ReferenceState, VariablesSource
 from sequencer_operator.api.security import SchemaIds
 
+HTTP_PORT: Final = 8000
+
 
 class ServiceKind(StrEnum):
     """Type of a service."""
@@ -36,6 +38,8 @@ class ServiceKind(StrEnum):
     READER = "Reader"
     """A reader, which turns messages into effects such as rows of a database. One replica is active, as of a gateway.
     Deleting the resource deletes its cursor, and releases its hold on the log."""
+    HTTP = "Http"
+    """The HTTP gateway with the name of this resource in the image's pyproject.toml. All replicas serve."""
 
 
 class Start(StrEnum):
@@ -135,7 +139,7 @@ class ServiceNetwork(Model):
             ),
         ),
     ]
-    """Port of each replica, and of the Kubernetes service that routes to the active one."""
+    """Port of each replica, and of the Kubernetes service."""
     type: Literal["ClusterIP", "NodePort", "LoadBalancer"] = "ClusterIP"
     """Type of the Kubernetes service: reachable inside the cluster, by a node port, or by a load balancer."""
     node_port: Annotated[int, Field(ge=30000, le=32767)] | None = None
@@ -220,15 +224,29 @@ class StateMachineServiceSpec(Model):
     model_config = ConfigDict(
         json_schema_extra=rules(
             rule(
-                "self.kind == 'Machine' || size(self.entrypoints) == 1",
+                "(self.kind == 'Http') == (!has(self.entrypoints) || size(self.entrypoints) == 0)",
+                "entrypoints must name a class, except for kind Http, which takes none",
+            ),
+            rule(
+                "self.kind == 'Machine' || !has(self.entrypoints) || size(self.entrypoints) <= 1",
                 "kind Gateway requires exactly one entrypoint, and so does kind Reader",
             ),
             rule(
                 "self.kind == 'Machine' || !has(self.clientSchemas) || size(self.clientSchemas) == 0",
                 "clientSchemas require kind Machine",
             ),
-            rule("self.kind == 'Gateway' || !has(self.network)", "network requires kind Gateway"),
-            rule("self.kind != 'Machine' || !has(self.config)", "config requires kind Gateway or Reader"),
+            rule(
+                "self.kind in ['Gateway', 'Http'] || !has(self.network)",
+                "network requires kind Gateway or Http",
+            ),
+            rule(
+                "self.kind in ['Gateway', 'Reader'] || !has(self.config)",
+                "config requires kind Gateway or Reader",
+            ),
+            rule(
+                "self.kind != 'Http' || self.state.type != 'Claim'",
+                "kind Http has no state: remove that field",
+            ),
             rule("self.kind == 'Machine' || self.start != 'history'", "start history requires kind Machine"),
             rule(
                 "self.kind != 'Reader' || self.state.type != 'Claim' || self.replicas <= 1",
@@ -269,9 +287,10 @@ class StateMachineServiceSpec(Model):
         list[
             Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_]*$", max_length=253)]
         ],
-        Field(min_length=1, max_length=16),
-    ]
-    """Classes to run, as module:Class. Inputs pass the state machines in this order. Other kinds have one class."""
+        Field(max_length=16),
+    ] = []
+    """Classes to run, as module:Class. Inputs pass the state machines in this order. A gateway or reader has one
+    class, and kind `Http` has none."""
     version: Annotated[
         int,
         Field(
@@ -309,7 +328,7 @@ class StateMachineServiceSpec(Model):
     """Ids of the schemas that the service may send; by default all, and none for a reader. With TLS, the leader refuses
     others. Replicas check their code against the list when they start. During a canary, list those of both versions."""
     args: Annotated[list[Annotated[str, Field(max_length=1024)]], Field(max_length=64)] = []
-    """Extra arguments for `sequencer service run`, `sequencer gateway` or `sequencer reader run`."""
+    """Extra arguments for `sequencer service run`, `sequencer gateway`, `sequencer reader run` or `sequencer http`."""
     env: Annotated[
         list[EnvironmentVariable],
         Field(
@@ -334,7 +353,8 @@ class StateMachineServiceSpec(Model):
     config: Annotated[str, Field(min_length=1, max_length=131072)] | None = None
     """TOML configuration for the class of a gateway or reader. `${NAME}` stands for a variable."""
     network: ServiceNetwork | None = None
-    """Kubernetes service that routes to the active gateway; without this field the operator creates none."""
+    """Kubernetes service for clients. That of kind `Http` has the name of the resource, and by default port 8000. Kind
+    `Gateway` gets `NAME-gateway`, and none without this field."""
     resources: Resources = Resources()
     """CPU and memory of each replica."""
     placement: ServicePlacement = ServicePlacement()
@@ -344,13 +364,21 @@ class StateMachineServiceSpec(Model):
     ] = State()
     """Storage of each replica's snapshots, or of the files of a reader, such as an SQLite database."""
     termination_grace_seconds: Annotated[int, Field(ge=5, le=600)] = 30
-    """Seconds that a stopping replica has to save a snapshot."""
+    """Seconds that a stopping replica has to save a snapshot, or to finish its requests."""
     restart: Annotated[str, Field(max_length=64)] = ""
     """Change this text to replace the replicas one by one."""
     paused: bool = False
     """While true, the operator updates the status and changes nothing else."""
     deletion_policy: DeletionPolicy = DeletionPolicy.RETAIN
     """What happens to persistent volumes, and to the cursor of a reader, when the resource is deleted."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_network(cls, fields: object) -> object:
+        """Add the default of `network`. It depends on the kind, so the schema cannot state it."""
+        if isinstance(fields, dict) and fields.get("kind") == ServiceKind.HTTP and not fields.get("network"):
+            return fields | {"network": {"port": HTTP_PORT}}
+        return fields
 
 
 class ActiveVersion(Model):
@@ -443,7 +471,7 @@ class StateMachineServiceStatus(Model):
     replicas: int = 0
     """Number of pods."""
     ready_replicas: int = 0
-    """Number of ready pods. A gateway or reader is ready when it is active or warm."""
+    """Number of ready pods. A replica of kind `Gateway` or `Reader` is ready when it is active or warm."""
     ready: str = ""
     """Ready replicas, such as 2/2."""
     selector: str = ""

@@ -194,9 +194,8 @@ async def _read_followers(api: KubeApi, owner: Owner) -> frozenset[str | int]:
 
 
 async def _read_programs(api: KubeApi, owner: Owner, operator_namespace: str) -> dict[str, tuple[str, ...]]:
-    replicas, gateways, operators = await asyncio.gather(
+    replicas, operators = await asyncio.gather(
         api.list("Pod", owner.namespace, labels=f"{FOLLOWS_LABEL}={owner.name},{PART_LABEL}=replica"),
-        api.list("Pod", owner.namespace, labels=f"{PART_LABEL}=http"),
         api.list("Pod", operator_namespace, labels="app.kubernetes.io/name=sequencer-operator"),
     )
     # The one pod that tries a new image answers nobody.
@@ -207,7 +206,6 @@ async def _read_programs(api: KubeApi, owner: Owner, operator_namespace: str) ->
             for name, one in sets
             if name != canary_name(one["metadata"]["labels"][SERVICE_LABEL])
         ),
-        *((f"Deployment {one['metadata']['labels'].get('sequencer.dev/http')}", one) for one in gateways),
         *(("the operator", one) for one in operators),
     ]
     found: dict[str, tuple[str, ...]] = {}

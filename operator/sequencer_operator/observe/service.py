@@ -24,6 +24,7 @@ from sequencer_operator.plan.cluster.loss import replaces_lost
 from sequencer_operator.plan.facts import Identity, NodeFacts, PodFacts
 from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS, CanaryFacts
 from sequencer_operator.plan.names import (
+    DEPLOYMENT_LABEL,
     FOLLOWS_LABEL,
     PART_LABEL,
     SERVICE_LABEL,
@@ -119,6 +120,8 @@ async def observe_service(
     if cluster is not None and identity is not None and facts.outdated_at is not None:
         facts = replace(facts, finalization_by=first_finalization_by(cluster, identity, facts.outdated_at))
     facts = replace(facts, references=await read_references(api, namespace, all_references(facts), secret))
+    if spec.kind is ServiceKind.HTTP:
+        facts = replace(facts, inherited=await _read_inherited(api, facts))
     if facts.canary_set is not None or facts.others:
         pending, lacking = await read_neighbours(api, namespace, name, refused)
         facts = replace(facts, pending_neighbours=pending, refused_neighbour=lacking)
@@ -146,7 +149,7 @@ async def observe_service(
         )
         facts = replace(facts, tls=tls, awaits_permissions=known != digest(service_permissions(name, spec)))
     needs_leader = (
-        spec.kind is not ServiceKind.GATEWAY
+        spec.kind in (ServiceKind.MACHINE, ServiceKind.READER)
         or (spec.starts_with is not None and facts.set is None)
         or facts.owner.deleted_at is not None
     )
@@ -167,7 +170,7 @@ async def observe_service(
         waiting = await admin.to(channel, own).read_waiting({pod: at for pod, at in addresses.items() if at})
         primary = max(members.values(), key=lambda one: one.position, default=None)
         return ObservedService(replace(facts, primary=primary, waiting=waiting), "", {}, admin)
-    if facts.backup is not None and spec.kind is not ServiceKind.READER:
+    if facts.backup is not None and spec.kind in (ServiceKind.MACHINE, ServiceKind.GATEWAY):
         facts = await _with_uploads(admin.to(channel, own), facts, addresses)
     if not needs_leader:
         return ObservedService(facts, "", {}, admin)
@@ -234,6 +237,18 @@ async def _precedence(api: KubeApi, namespace: str, service: str) -> Callable[[s
         }
 
     return goes_first
+
+
+async def _read_inherited(api: KubeApi, facts: ServiceFacts) -> frozenset[str]:
+    """Return the kinds of the objects that an HTTP gateway takes over. Any other object of its name is refused."""
+    name, inherited = facts.owner.name, set()
+    for kind in ("Service", "PodDisruptionBudget"):
+        if (kind, name) not in facts.objects:
+            for found in await api.list(kind, facts.owner.namespace, fields=f"metadata.name={name}"):
+                selector = found["spec"].get("selector") or {}
+                if selector.get("matchLabels", selector).get(DEPLOYMENT_LABEL) == name:
+                    inherited.add(kind)
+    return frozenset(inherited)
 
 
 def _has_claim(pod: JsonObject) -> bool:

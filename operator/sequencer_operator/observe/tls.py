@@ -13,6 +13,7 @@ from sequencer_operator.kube import KubeApi, KubeError
 from sequencer_operator.plan.facts import Identity, Owner
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
+    DEPLOYMENT_LABEL,
     FOLLOWS_LABEL,
     ISSUER_ANNOTATION,
     PART_LABEL,
@@ -65,9 +66,16 @@ async def observe_tls(
     secrets = {
         name: tls_secret(one) for name, one in (await read(permissions, tls_name)).items() if is_own(one)
     }
-    former = await read(
-        read_permissions(secrets[MEMBERS].rules if MEMBERS in secrets else "").keys() - permissions, tls_name
-    )
+    known = read_permissions(secrets[MEMBERS].rules if MEMBERS in secrets else "")
+    if dropped := known.keys() - permissions:
+        # The manifests that move an HTTP gateway out of its Deployment drop the identity with which that still serves.
+        serving = await api.list("Pod", owner.namespace, labels=f"{PART_LABEL}=http")
+        kept = sorted(dropped & {one["metadata"]["labels"].get(DEPLOYMENT_LABEL) for one in serving})
+        permissions |= {name: known[name] for name in kept}
+        secrets |= {
+            name: tls_secret(one) for name, one in (await read(kept, tls_name)).items() if is_own(one)
+        }
+    former = await read(known.keys() - permissions, tls_name)
     authority = (
         await api.read("Secret", owner.namespace, authority_name(owner.name)) if has_authority else None
     )

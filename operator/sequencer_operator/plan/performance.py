@@ -33,7 +33,7 @@ class Judgement(NamedTuple):
 
 def judge_pace(facts: ServiceFacts) -> Judgement | None:
     """Say whether a service or reader keeps up with its inputs; None for a gateway, which the nodes do not judge."""
-    if facts.spec.kind is ServiceKind.GATEWAY:
+    if facts.spec.kind in (ServiceKind.GATEWAY, ServiceKind.HTTP):
         return None
     log, found = facts.log, facts.performance
     if facts.leader is None:

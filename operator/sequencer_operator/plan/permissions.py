@@ -68,7 +68,10 @@ def service_permissions(name: str, spec: StateMachineServiceSpec) -> JsonObject:
         reader = reader_name(name, spec)
         own = {"groups": [reader], "sessions": f"{reader}/"}
         return own | ({"read": "all"} if spec.publish is None else common)
-    if spec.kind is ServiceKind.GATEWAY:
+    if spec.kind is ServiceKind.HTTP and spec.publish is not None:
+        # It sends only the commands of its routes.
+        common["publish"] = sorted(set(spec.publish))
+    if spec.kind in (ServiceKind.GATEWAY, ServiceKind.HTTP):
         group = group_name(name, spec)
         return common | {"ask": "all", "groups": [group], "sessions": f"{group}/"}
     register = "all" if spec.publish is None else spec.client_schemas

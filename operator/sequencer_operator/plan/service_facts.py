@@ -132,6 +132,8 @@ class ServiceFacts:
     outdated_at: datetime | None = None
     """Pods from up to this time have started with another cluster of that name."""
     objects: dict[tuple[str, str], JsonObject] = field(default_factory=dict)
+    inherited: frozenset[str] = frozenset()
+    """Kinds of the objects with its name that still select the pods of the same HTTP gateway in a Deployment."""
     set: SetFacts | None = None
     """StatefulSet of the version in the resource."""
     pods: tuple[PodFacts, ...] = ()

@@ -114,7 +114,7 @@ def member_fields(spec: SequencerClusterSpec) -> JsonObject:
 def replica_fields(spec: StateMachineServiceSpec) -> JsonObject:
     """Return the fields that the pod of a replica depends on."""
     found = _depended_on(spec, _REPLICA_FIELDS, _NOT_OF_REPLICAS)
-    return found | {"replicas": 0} if spec.kind is ServiceKind.READER else found
+    return found | {"replicas": 0} if spec.kind in (ServiceKind.READER, ServiceKind.HTTP) else found
 
 
 def _depended_on(

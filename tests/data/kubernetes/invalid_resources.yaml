@@ -53,7 +53,10 @@
 - {what: a service named as a member, kind: StateMachineService, name: main-1, spec: {clusterRef: main}, says: metadata.name must not be the cluster's name}
 - {what: processor time with a fraction that is no text, kind: SequencerCluster, spec: {resources: {cpu: 1.5}}, says: "must be of type"}
 - {what: a service without a cluster, kind: StateMachineService, spec: {clusterRef: null}, says: "spec.clusterRef: Required value"}
-- {what: a service without code, kind: StateMachineService, spec: {entrypoints: []}, says: should have at least 1 items}
+- {what: a service without code, kind: StateMachineService, spec: {entrypoints: []}, says: entrypoints must name a class}
+- {what: a class of an HTTP gateway, kind: StateMachineService, spec: {kind: Http}, says: which takes none}
+- {what: a volume of an HTTP gateway, kind: StateMachineService, spec: {kind: Http, entrypoints: [], state: {type: Claim, size: 1Gi}}, says: kind Http has no state}
+- {what: configuration of an HTTP gateway, kind: StateMachineService, spec: {kind: Http, entrypoints: [], config: "port = 1"}, says: config requires kind Gateway}
 - {what: a class without its module, kind: StateMachineService, spec: {entrypoints: [Matching]}, says: should match}
 - {what: another cluster, kind: StateMachineService, spec: {}, then: {clusterRef: other}, says: clusterRef is immutable}
 - {what: another kind of service, kind: StateMachineService, spec: {}, then: {kind: Gateway}, says: kind is immutable}

@@ -13,7 +13,8 @@ from sequencer.http_gateway.openapi import document
 from sequencer.http_gateway.process import HttpProcess
 from sequencer.http_gateway.refusals import STATUSES
 from sequencer.local.manifests import project_manifests
-from sequencer_operator.api.cluster import SequencerClusterSpec
+from sequencer_operator.api.service import StateMachineServiceSpec
+from sequencer_operator.plan.permissions import service_permissions
 from support.expected import expect, expect_error
 from support.http.site import GATEWAY, ROUTES, SERVICE, Issuer, write_shop
 from support.shown_output import ROOT
@@ -168,33 +169,39 @@ def test_the_reference_has_each_code_with_its_status():
     } == STATUSES
 
 
-def test_manifests_deploy_it_with_an_identity_of_its_own():
-    assert any('"publish":[101,106]' in one for one in project_manifests("a:1").notes)
-    Path("pyproject.toml").write_text(
-        Path("pyproject.toml").read_text() + "[tool.sequencer.cluster]\nbackup = false"
-    )
-    found = {one["kind"]: one["spec"] for one in yaml.safe_load_all(project_manifests("a:1").text)}
-    (identity,) = SequencerClusterSpec.model_validate(found["SequencerCluster"], extra="forbid").identities
-    assert (identity.name, identity.publish, identity.ask, identity.groups) == (
-        "api",
-        [101, 106],
-        ["shop"],
-        ["api"],
-    )
-    pod = found["Deployment"]["template"]
-    assert pod["spec"]["volumes"][0]["secret"]["secretName"] == "main-tls-api"
-    assert (
-        found["Service"]["selector"]
-        == found["PodDisruptionBudget"]["selector"]["matchLabels"]
-        == pod["metadata"]["labels"]
-    )
-    assert found["PodDisruptionBudget"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
-    (apart,) = pod["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
-    assert apart["podAffinityTerm"]["topologyKey"] == "topology.kubernetes.io/zone"
+def resource_with(fields=""):
+    Path("pyproject.toml").write_text(SERVICE + GATEWAY + fields + ROUTES)
+    found = list(yaml.safe_load_all(project_manifests("a:1").text))
+    assert {one["kind"] for one in found} == {"StateMachineService"}
+    (spec,) = (one["spec"] for one in found if one["metadata"]["name"] == "api")
+    return StateMachineServiceSpec.model_validate(spec, extra="forbid")
+
+
+def test_manifests_write_a_resource_that_may_send_only_its_commands():
+    spec = resource_with()
+    assert (spec.kind, spec.resources.memory, spec.termination_grace_seconds) == ("Http", "1536Mi", 30)
+    assert service_permissions("api", spec)["publish"] == [101, 106]
     Path("pyproject.toml").write_text(SERVICE + re.sub("tokens = .*", "", GATEWAY) + ROUTES)
     text, notes = project_manifests("a:1")
-    assert "Deployment" not in text
+    assert "Http" not in text
     expect(notes[0])
+
+
+def test_the_table_has_the_settings_of_the_pods():
+    spec = resource_with(
+        'limits.timeout_s = 60\nreplicas = 3\nresources.cpu = 1.5\nnetwork = {type = "NodePort", port = 8443}\n'
+        'mounts = [{secret = "keys", path = "/etc/keys"}]\n'
+    )
+    assert (spec.replicas, spec.resources.cpu, spec.resources.memory) == (3, "1.5", "1536Mi")
+    assert (spec.network.type, spec.network.port, spec.mounts[0].secret) == ("NodePort", 8443, "keys")
+    assert spec.termination_grace_seconds == 130
+
+
+@pytest.mark.parametrize("fields", ["network.port = 80\n", 'resources.requests.cpu = "1"\n'])
+def test_manifests_refuse_what_no_pod_can_have(fields):
+    with pytest.raises(ConfigError) as raised:
+        resource_with(fields)
+    expect(str(raised.value))
 
 
 def test_the_command_names_a_missing_table(capsys):

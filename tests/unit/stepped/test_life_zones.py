@@ -91,10 +91,9 @@ def test_a_cluster_of_one_zone_gets_a_second_one_by_the_advice_and_without_a_res
     "labels",
     [
         {PART_LABEL: "replica", FOLLOWS_LABEL: "main", SERVICE_LABEL: "till"},
-        {PART_LABEL: "http", "sequencer.dev/http": "api"},
         {PART_LABEL: "none", "app.kubernetes.io/name": "sequencer-operator"},
     ],
-    ids=["replicas", "gateways", "operator"],
+    ids=["replicas", "operator"],
 )
 def test_a_program_in_one_zone_is_not_redundant(run, monkeypatch, labels):
     cluster, listed, pods = Cluster(run), Operator.list, []

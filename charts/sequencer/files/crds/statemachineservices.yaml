@@ -51,6 +51,7 @@ spec:
                 - Machine
                 - Gateway
                 - Reader
+                - Http
                 type: string
                 default: Machine
                 x-kubernetes-validations:
@@ -87,14 +88,14 @@ spec:
                 maxItems: 16
                 type: array
               entrypoints:
-                description: Classes to run, as module:Class. Inputs pass the state machines in this order. Other kinds have
-                  one class.
+                default: []
+                description: Classes to run, as module:Class. Inputs pass the state machines in this order. A gateway or reader
+                  has one class, and kind `Http` has none.
                 items:
                   maxLength: 253
                   pattern: ^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_]*$
                   type: string
                 maxItems: 16
-                minItems: 1
                 type: array
               version:
                 default: 1
@@ -322,7 +323,8 @@ spec:
                   list those of both versions.
               args:
                 default: []
-                description: Extra arguments for `sequencer service run`, `sequencer gateway` or `sequencer reader run`.
+                description: Extra arguments for `sequencer service run`, `sequencer gateway`, `sequencer reader run` or `sequencer
+                  http`.
                 items:
                   maxLength: 1024
                   type: string
@@ -570,11 +572,11 @@ spec:
                 type: string
                 description: TOML configuration for the class of a gateway or reader. `${NAME}` stands for a variable.
               network:
-                description: Kubernetes service that routes to the active gateway; without this field the operator creates
-                  none.
+                description: Kubernetes service for clients. That of kind `Http` has the name of the resource, and by default
+                  port 8000. Kind `Gateway` gets `NAME-gateway`, and none without this field.
                 properties:
                   port:
-                    description: Port of each replica, and of the Kubernetes service that routes to the active one.
+                    description: Port of each replica, and of the Kubernetes service.
                     maximum: 65535
                     minimum: 1024
                     type: integer
@@ -724,7 +726,7 @@ spec:
                   type: Ephemeral
               terminationGraceSeconds:
                 default: 30
-                description: Seconds that a stopping replica has to save a snapshot.
+                description: Seconds that a stopping replica has to save a snapshot, or to finish its requests.
                 maximum: 600
                 minimum: 5
                 type: integer
@@ -747,17 +749,20 @@ spec:
             required:
             - clusterRef
             - image
-            - entrypoints
             type: object
             x-kubernetes-validations:
+            - message: entrypoints must name a class, except for kind Http, which takes none
+              rule: (self.kind == 'Http') == (!has(self.entrypoints) || size(self.entrypoints) == 0)
             - message: kind Gateway requires exactly one entrypoint, and so does kind Reader
-              rule: self.kind == 'Machine' || size(self.entrypoints) == 1
+              rule: self.kind == 'Machine' || !has(self.entrypoints) || size(self.entrypoints) <= 1
             - message: clientSchemas require kind Machine
               rule: self.kind == 'Machine' || !has(self.clientSchemas) || size(self.clientSchemas) == 0
-            - message: network requires kind Gateway
-              rule: self.kind == 'Gateway' || !has(self.network)
+            - message: network requires kind Gateway or Http
+              rule: self.kind in ['Gateway', 'Http'] || !has(self.network)
             - message: config requires kind Gateway or Reader
-              rule: self.kind != 'Machine' || !has(self.config)
+              rule: self.kind in ['Gateway', 'Reader'] || !has(self.config)
+            - message: 'kind Http has no state: remove that field'
+              rule: self.kind != 'Http' || self.state.type != 'Claim'
             - message: start history requires kind Machine
               rule: self.kind == 'Machine' || self.start != 'history'
             - message: a reader with state.type Claim requires replicas 1, since each replica would have its own database
@@ -788,7 +793,7 @@ spec:
                 description: Number of pods.
                 type: integer
               readyReplicas:
-                description: Number of ready pods. A gateway or reader is ready when it is active or warm.
+                description: Number of ready pods. A replica of kind `Gateway` or `Reader` is ready when it is active or warm.
                 type: integer
               ready:
                 description: Ready replicas, such as 2/2.

@@ -43,7 +43,7 @@ spec:
           regex: (.+)
           targetLabel: sequencer_cluster
 ---
-# HTTP gateways, in all namespaces.
+# HTTP gateways that run as Deployments, in all namespaces.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

@@ -131,7 +131,7 @@ def _make_overview(
         last_operation=newest(status.history),
         versions=status.versions,
         services=[_part(one, None) for one in own if one.spec.kind == "Machine"],
-        gateways=[_part(one, _active_pod(one, pods)) for one in own if one.spec.kind == "Gateway"],
+        gateways=[_part(one, _active_pod(one, pods)) for one in own if one.spec.kind in ("Gateway", "Http")],
         readers=[_part(one, one.status.active_reader) for one in own if one.spec.kind == "Reader"],
         backup=backup,
         attention=to_do,
@@ -142,6 +142,8 @@ def _make_overview(
 
 def _active_pod(gateway: Service, pods: Sequence[Pod]) -> str | None:
     """Return the pod of the active gateway. Without a relay, only that one is ready."""
+    if gateway.spec.kind == "Http":
+        return "all"
     if gateway.status.active_gateway:
         return gateway.status.active_gateway
     place = gateway.metadata.namespace

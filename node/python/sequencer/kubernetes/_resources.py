@@ -271,7 +271,7 @@ class ServiceSpec(Part, frozen=True):
     """Desired state of a service."""
 
     cluster_ref: str = ""
-    kind: Literal["Machine", "Gateway", "Reader"] = "Machine"
+    kind: Literal["Machine", "Gateway", "Reader", "Http"] = "Machine"
     version: int = 1
     replicas: int = 2
     paused: bool = False

@@ -9,7 +9,7 @@ files, because a forgotten option would be a change: a missing version, for exam
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,9 +20,11 @@ import msgspec
 from sequencer._annotations import annotations_of
 from sequencer._configuration import Configuration
 from sequencer._project import (
+    HTTP_POD_FIELDS,
     PROJECT_FILE,
     EdgeEntry,
     Entry,
+    HttpEntry,
     Project,
     ServiceEntry,
     check_name,
@@ -39,9 +41,11 @@ from sequencer.errors import ConfigError
 from sequencer.fix import FixConfig
 from sequencer.gateway import Gateway
 from sequencer.hosting.loading import load_object
+from sequencer.http_gateway.routes import commands_of, load_routes
+from sequencer.http_gateway.settings import read_settings
+from sequencer.http_gateway.tokens import check_key_source
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
-from sequencer.local._http_manifests import http_resources
 from sequencer.local._manifest_secrets import refuse_secrets, without_default_secrets
 from sequencer.local._manifest_sizes import cluster_sizes, note_cluster_needs, service_sizes
 from sequencer.local._resource_check import check_resource, with_quantities
@@ -70,6 +74,13 @@ _IMAGE: Final = re.compile(
 _PORTS: Final = range(1024, 65536)
 """Ports that a pod without privileges may open."""
 _METRICS_PORT: Final = 9464
+_HTTP_MEMORY: Final = "1536Mi"
+"""Holds 10,000 streams whose clients do not read, with their socket buffers. With less, a gateway admits fewer."""
+_HTTP_STOP_S: Final = 10
+"""Time for an HTTP gateway to drain and to end, without its last requests."""
+_GRACE_S: Final = schemas()["StateMachineService"]["properties"]["spec"]["properties"][
+    "terminationGraceSeconds"
+]
 _TABLES: Final = list[dict[str, Any]]
 _NOT_IN_SPEC: Final = {"config", "configFile", "entrypoint", "needs", "network", "rate"}
 """Fields of a table that reach the spec in another form, or not at all."""
@@ -100,26 +111,13 @@ def project_manifests(
     check_name(cluster, "cluster")
     project, notes, resources = load_list(), list[str](), list[str]()
     machines = {one.name: load_machines(one.entrypoints) for one in project.services}
-    found = (
-        http_resources(project, one, image=image, cluster=cluster, secrets=secrets, notes=notes)
-        for one in project.http
-    )
-    gateways = list(filter(None, found))
-    identities = [one.identity for one in gateways]
     if with_cluster or project.cluster is not None:
         table = Entry(name=cluster, path="tool.sequencer.cluster", table=project.cluster or {})
-        given = table.read("identities", _TABLES, list[dict[str, Any]]()) if identities else []
-        added = [one for one in identities if all(one["name"] != it.get("name") for it in given)]
-        more = {"identities": [*given, *added]} if added else {}
         resources.append(
-            _resource("SequencerCluster", table, _with_backup(table) | cluster_sizes(project, table) | more)
+            _resource("SequencerCluster", table, _with_backup(table) | cluster_sizes(project, table))
         )
     else:
         note_cluster_needs(project, cluster, notes)
-        if text := ", ".join(msgspec.json.encode(one).decode() for one in identities):
-            notes.append(
-                f"An HTTP gateway needs its certificate. Add this to spec.identities of {cluster}: {text}"
-            )
     choices = _client_schemas(project, machines)
     together = {
         kind: sorted(one.name for one in entries)
@@ -138,20 +136,36 @@ def project_manifests(
             derived = _gateway_fields(entry, notes, resources, has_secrets=bool(secrets))
         if entry not in project.gateways and len(project.services) + len(project.readers) > 1:
             derived["startsWith"] = entry.table.get("startsWith", together)
-        sources = [*entry.read("envFrom", _TABLES, []), *({"secretRef": {"name": name}} for name in secrets)]
-        if sources:
-            derived["envFrom"] = [one for at, one in enumerate(sources) if one not in sources[:at]]
-        own = {key: entry.table[key] for key in sorted(entry.table.keys() - _NOT_IN_SPEC)}
-        resources.append(_resource("StateMachineService", entry, spec | derived | own | derived))
+        resources.append(_service(entry, spec, derived, secrets, entry.table.keys()))
     for listed in (*entries, *project.http):
         refuse_secrets(listed, listed.read_config() if isinstance(listed, EdgeEntry) else {})
-    resources += [text for one in gateways for text in one.texts]
+    for gateway in project.http:
+        if derived := _http_fields(project, gateway, notes, has_secrets=bool(secrets)):
+            spec = {"clusterRef": cluster, "image": image}
+            resources.append(
+                _service(gateway, spec, derived, secrets, gateway.table.keys() & HTTP_POD_FIELDS)
+            )
     if project.programs:
         notes.append(
             f"Programs get no resources: {', '.join(one.name for one in project.programs)}. Write a Deployment for "
             "each that should run on Kubernetes; see docs/guides/kubernetes-programs.md."
         )
     return Manifests(_HEAD + "---\n".join(resources), notes)
+
+
+def _service(
+    entry: Entry,
+    first: dict[str, object],
+    derived: dict[str, object],
+    secrets: Sequence[str],
+    keys: Iterable[str],
+) -> str:
+    """Return a `StateMachineService` with some `keys` of a table. Derived fields precede these, and replace them."""
+    sources = [*entry.read("envFrom", _TABLES, []), *({"secretRef": {"name": name}} for name in secrets)]
+    if sources:
+        derived = derived | {"envFrom": [one for at, one in enumerate(sources) if one not in sources[:at]]}
+    own = {key: entry.table[key] for key in sorted(keys) if key not in _NOT_IN_SPEC}
+    return _resource("StateMachineService", entry, first | derived | own | derived)
 
 
 def load_list() -> Project:
@@ -264,13 +278,52 @@ def _pod_config(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> Con
     config = Configuration(entry.config_source or {}, place, variables=_pod_variables(entry))
     config.check_variables(may_be_missing=True)
     in_pod = Configuration(parse_toml(_config_text(entry)), place, variables=_pod_variables(entry))
-    needed = sorted({*in_pod.missing, *entry.needs})
-    if missing := [name for name in needed if not _may_have(entry, name, has_secrets=has_secrets)]:
+    _note_variables(entry, {*in_pod.missing, *entry.needs}, notes, has_secrets=has_secrets)
+    return config
+
+
+def _note_variables(entry: Entry, needed: Iterable[str], notes: list[str], *, has_secrets: bool) -> None:
+    if missing := [name for name in sorted(needed) if not _may_have(entry, name, has_secrets=has_secrets)]:
         notes.append(
             f"The pods of {entry.name} need {', '.join(missing)}. Add env or envFrom to its table in {PROJECT_FILE}, "
             "or use --secret."
         )
-    return config
+
+
+def _http_fields(
+    project: Project, entry: HttpEntry, notes: list[str], *, has_secrets: bool
+) -> dict[str, object]:
+    """Return the fields of an HTTP gateway; none, and a note, if it could not check its callers."""
+    if "tokens" not in entry.table:
+        notes.append(
+            f"The HTTP gateway {entry.name} gets no resources, because it could not check its callers. Add tokens to "
+            f"its table in {PROJECT_FILE}; see docs/guides/http.md."
+        )
+        return {}
+    variables = _pod_variables(entry)
+    settings = read_settings(entry, variables, may_lack_variables=True)
+    _note_variables(
+        entry, Configuration(entry.table, variables=variables).missing, notes, has_secrets=has_secrets
+    )
+    if settings.tokens is not None and (why := check_key_source(settings.tokens.keys)):
+        raise entry.error(f"{why}.")
+    network = {"port": settings.port} | dict(
+        sorted(entry.read("network", dict[str, Any], dict[str, Any]()).items())
+    )
+    if network["port"] not in _PORTS or network["port"] == _METRICS_PORT:
+        raise entry.error(
+            f"a pod needs a port from 1024 on, and has its metrics at {_METRICS_PORT}. Change port."
+        )
+    fields: dict[str, object] = {"kind": "Http", "network": network}
+    commands = commands_of(load_routes(project, entry, settings))
+    if "publish" not in entry.table:
+        fields["publish"] = [Commented(*one) for one in sorted(commands.items())]
+    fields["resources"] = {"memory": _HTTP_MEMORY} | entry.read("resources", dict[str, Any], dict[str, Any]())
+    # A request may wait for its body, and then for its answer.
+    grace_s = _HTTP_STOP_S + round(2 * settings.limits.timeout_s)
+    if grace_s > _GRACE_S["default"] and "terminationGraceSeconds" not in entry.table:
+        fields["terminationGraceSeconds"] = min(grace_s, _GRACE_S["maximum"])
+    return fields
 
 
 def _gateway_config(config: Configuration, config_type: type[msgspec.Struct]) -> object:

@@ -12,6 +12,8 @@ STATE_PATH: Final = "/var/lib/sequencer"
 SECRET_PATH: Final = "/etc/sequencer-secret"  # noqa: S105  # a directory
 ELECTIONS_PER_TIMEOUT: Final = 4
 """Minimum timeout of a gateway, in election timeouts. With less, an election could end the role of the gateway."""
+DRAIN_S: Final = 5
+"""Time for which a stopping HTTP gateway still answers, while load balancers take it out."""
 _READER_TIMEOUT_S: Final = 3.0
 """No client waits for a reader, and each takeover repeats effects or connects to a database again."""
 
@@ -20,6 +22,11 @@ def config_file(spec: StateMachineServiceSpec) -> tuple[str, str]:
     """Return the directory and the name of the file with `spec.config`."""
     word = "reader" if spec.kind is ServiceKind.READER else "gateway"
     return f"/etc/sequencer-{word}", f"{word}.toml"
+
+
+def port_name(spec: StateMachineServiceSpec) -> str:
+    """Return the name of the port for clients, in the pods and in the Kubernetes service."""
+    return "http" if spec.kind is ServiceKind.HTTP else "gateway"
 
 
 def role_of(spec: StateMachineServiceSpec) -> str:
@@ -35,23 +42,32 @@ def takeover_timeout_s(facts: ServiceFacts) -> float:
 
 def arguments(facts: ServiceFacts) -> list[str]:
     """Build the command line of one replica; Kubernetes substitutes `$(...)`."""
-    spec = facts.spec
-    is_ipv6 = facts.identity is not None and facts.identity.is_ipv6
+    spec, is_ipv6 = facts.spec, _is_ipv6(facts)
+    has_state = spec.kind is not ServiceKind.HTTP
     # Kubernetes substitutes addresses without brackets. Addresses in the record of members have brackets.
     host = "[$(SEQUENCER_HOST)]" if is_ipv6 else "$(SEQUENCER_HOST)"
-    of_kind = {ServiceKind.MACHINE: _machine, ServiceKind.GATEWAY: _gateway, ServiceKind.READER: _reader}
+    of_kind = {
+        ServiceKind.MACHINE: _machine,
+        ServiceKind.GATEWAY: _gateway,
+        ServiceKind.READER: _reader,
+        ServiceKind.HTTP: _http,
+    }
     return [
         *("sequencer", *of_kind[spec.kind](facts)),
         *(() if spec.config is None else ("--config", "/".join(config_file(spec)))),
-        *("--state", f"{STATE_PATH}/state"),
+        *(("--state", f"{STATE_PATH}/state") if has_state else ()),
         *("--connect", "$(SEQUENCER_ADDRESSES)"),
         *("--cluster", "$(SEQUENCER_CLUSTER)"),
         *("--identity", role_of(spec)),
         *("--secret-file", f"{SECRET_PATH}/secret"),
-        *("--read-at", f"near:{host}"),
+        *(("--read-at", f"near:{host}") if has_state else ()),
         *("--metrics", f"{wildcard(is_ipv6=is_ipv6)}:{METRICS_PORT}"),
         *spec.args,
     ]
+
+
+def _is_ipv6(facts: ServiceFacts) -> bool:
+    return facts.identity is not None and facts.identity.is_ipv6
 
 
 def _machine(facts: ServiceFacts) -> list[str]:
@@ -78,6 +94,16 @@ def _gateway(facts: ServiceFacts) -> list[str]:
         *("--group", facts.owner.name),
         *("--name", "$(SEQUENCER_REPLICA)"),
         *("--timeout", f"{takeover_timeout_s(facts):g}"),
+    ]
+
+
+def _http(facts: ServiceFacts) -> list[str]:
+    assert facts.spec.network is not None  # noqa: S101  # this kind has a default
+    return [
+        *("http", facts.owner.name),
+        *("--host", wildcard(is_ipv6=_is_ipv6(facts)).strip("[]")),
+        *("--port", str(facts.spec.network.port)),
+        *("--drain", str(DRAIN_S)),
     ]
 
 

@@ -50,10 +50,16 @@ def service_gaps(
         if pod.wait_reason == "conflict":
             # The other program may be part of the same release.
             yield Gap("Conflict", f"{pod.name}: {pod.waits_for}", needs_person=False, is_cause=True)
-        elif pod.wait_reason == "stopped" and facts.spec.kind is ServiceKind.READER:
-            yield Gap("LoginFailed", f"{pod.name}: {pod.waits_for}", is_cause=True)
+        elif pod.wait_reason == "stopped" and facts.spec.kind is not ServiceKind.MACHINE:
+            reason = "LoginFailed" if facts.spec.kind is ServiceKind.READER else "Failed"
+            yield Gap(reason, f"{pod.name}: {pod.waits_for}", is_cause=True)
     if of_version is not None:
         yield of_version
+    if ready.holds and facts.inherited:
+        text = (
+            f"Deployment {facts.owner.name} still serves. Its Service moves to the new pods in a few seconds."
+        )
+        yield Gap(UPDATING, text, needs_person=False)
 
 
 def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claims: Mapping[str, Claim]) -> Gap | None:

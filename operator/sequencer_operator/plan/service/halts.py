@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from sequencer_operator.api.service import ServiceKind
 from sequencer_operator.plan.advice import CODE_MISSING
 from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.log_facts import Halt
@@ -91,6 +92,8 @@ def find_trouble(facts: ServiceFacts, pod: PodFacts) -> tuple[str, str]:
     """Return text and code of the trouble of a pod, or of its replica's stop before the active epoch; else empty."""
     if trouble := pod.trouble or pod.port_trouble or pod.killed:
         return trouble, pod.trouble_code
+    if facts.spec.kind is ServiceKind.HTTP:
+        return pod.waits_for, ""
     stopped = {} if facts.log is None else facts.log.stopped_earlier
     # The name of a pod ends with the number of its replica.
     halts = (halt for number, halt in stopped.items() if pod.name.endswith(f"-{number}"))

@@ -7,10 +7,16 @@
 3. Then the first StatefulSet gets the new template. The extra pod of a service answers until all replicas are replaced,
    and that of a gateway until another new one has started. That of a reader goes first, because it lacks the volume.
 
-Invariant: no pod of the old image is stopped for an image that has not passed. The only exception is a service or
-reader whose extra pod fits on no Kubernetes node: its own pods then make the check, one at a time.
+An HTTP gateway gets the extra pod for each replacement, whatever has changed. That pod serves until all others are
+replaced, so even a single replica fails no request.
+
+Invariant: no pod of the old image is stopped for an image that has not passed. The only exception is a service, a reader
+or several HTTP gateways whose extra pod fits on no Kubernetes node: their own pods then make the check, one at a time.
+
+Invariant: the operator never stops the last HTTP gateway that serves, not even the extra pod of a superseded release.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 from itertools import takewhile
@@ -25,7 +31,7 @@ from sequencer_operator.plan.containers import own_container
 from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.retries import plan_retries
 from sequencer_operator.plan.service.replica_advice import with_next_step
-from sequencer_operator.plan.service.rollout import is_outdated, is_well, lacks_content
+from sequencer_operator.plan.service.rollout import is_outdated, is_steady, is_well, lacks_content
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service.versions import REPLICAS_MAX, serving
 from sequencer_operator.plan.service_facts import ServiceFacts
@@ -42,6 +48,7 @@ _RESTS: Final = {
     ServiceKind.MACHINE: "The replicas of the previous image stay as they are.",
     ServiceKind.GATEWAY: "The gateways of the previous image keep the role.",
     ServiceKind.READER: "The instances of the previous image keep the role.",
+    ServiceKind.HTTP: "The previous pods stay as they are.",
 }
 
 
@@ -53,12 +60,19 @@ def canary_name(service: str) -> str:
 def is_unproved(asked: ServiceFacts) -> bool:
     """Return whether the resource names new code of the active version that has not passed yet."""
     facts = _requested(asked)
-    return _has_new_code(facts) and not _has_passed(facts) and not _lacks_room(facts)
+    return _has_new_code(facts) and not (
+        _has_passed(facts) or _lacks_room(facts) or _serves_alone(facts, is_well)
+    )
 
 
-def is_in_the_way(asked: ServiceFacts) -> bool:
-    """Return whether the extra pod must go before others are replaced: it could take their role, or their room."""
+def must_wait(asked: ServiceFacts, deletion: DeletePod) -> bool:
+    """Return whether the replacement of a pod waits for the extra pod.
+
+    That of an HTTP gateway must serve first. Others may have to go first: they could take the role, or the room.
+    """
     facts = _requested(asked)
+    if facts.spec.kind is ServiceKind.HTTP and not _lacks_room(facts):
+        return deletion.reason is Reason.OUTDATED and is_unproved(asked)
     if facts.spec.kind is ServiceKind.GATEWAY or (facts.canary_set is None and not facts.canary_pods):
         return False
     return not is_unproved(asked) and (facts.spec.kind is ServiceKind.READER or not _has_passed(facts))
@@ -66,7 +80,7 @@ def is_in_the_way(asked: ServiceFacts) -> bool:
 
 def plan_image_canary(asked: ServiceFacts) -> list[Action]:
     """Create, update or delete the extra pod."""
-    if asked.spec.kind is ServiceKind.MACHINE and asked.leader is None:
+    if (asked.spec.kind is ServiceKind.MACHINE and asked.leader is None) or _serves_alone(asked, is_steady):
         return []
     facts, held = _requested(asked), asked.canary_set
     is_current = held is not None and held.template == service_template_hash(facts)
@@ -135,7 +149,10 @@ def _describe(facts: ServiceFacts, pod: PodFacts | None) -> tuple[str, str]:
         return "Failed" if advice is None else advice.reason, text
     if pod.waits_for:
         return _REASONS.get(pod.wait_reason, "Comparing"), f"{pod.name}: {pod.waits_for}{variables}"
-    return "Starting", f"{pod.name} starts, and reads the log."
+    return (
+        "Starting",
+        f"{pod.name} starts{'' if facts.spec.kind is ServiceKind.HTTP else ', and reads the log'}.",
+    )
 
 
 def _requested(facts: ServiceFacts) -> ServiceFacts:
@@ -146,6 +163,9 @@ def _requested(facts: ServiceFacts) -> ServiceFacts:
 
 def _has_new_code(facts: ServiceFacts) -> bool:
     spec, found = facts.spec, facts.objects.get(("StatefulSet", facts.lane.name or facts.owner.name))
+    if spec.kind is ServiceKind.HTTP and facts.set is not None and spec.replicas:
+        template = service_template_hash(facts)
+        return facts.set.template != template or any(is_outdated(facts, pod, template) for pod in facts.pods)
     switches = [one.value for one in spec.env if one.name == "SEQUENCER_CHECK_CODE"]
     is_checked = not switches or switches[-1].strip().lower() not in _OFF
     if found is None or facts.set is None or not spec.replicas or not is_checked:
@@ -171,11 +191,27 @@ def _is_active(facts: ServiceFacts) -> bool:
 
 
 def _has_passed(facts: ServiceFacts) -> bool:
-    return any(is_well(facts, pod) for pod in _current(facts, facts.canary_pods))
+    tried = _current(facts, facts.canary_pods)
+    if facts.spec.kind is ServiceKind.HTTP:
+        # Load balancers need a moment to find a pod.
+        return any(is_steady(facts, pod) and not is_outdated(facts, pod, pod.template) for pod in tried)
+    return any(is_well(facts, pod) for pod in tried)
+
+
+def _serves_alone(facts: ServiceFacts, is_enough: Callable[[ServiceFacts, PodFacts], bool]) -> bool:
+    """Return whether clients depend on the extra pod of an HTTP gateway. It then stays, and the others try a change."""
+    return (
+        facts.spec.kind is ServiceKind.HTTP
+        and facts.spec.replicas > 0
+        and any(is_well(facts, pod) for pod in facts.canary_pods)
+        and not any(is_enough(facts, pod) for pod in facts.pods)
+    )
 
 
 def _lacks_room(facts: ServiceFacts) -> bool:
-    if facts.spec.kind is ServiceKind.GATEWAY:
+    if facts.spec.kind is ServiceKind.GATEWAY or (
+        facts.spec.kind is ServiceKind.HTTP and len(facts.pods) < 2
+    ):
         return False
     unplaced = (pod for pod in _current(facts, facts.canary_pods) if pod.trouble and not pod.kube_node)
     return any(pod.is_older(facts.now - _ROOM_WAIT) and not pod.fails for pod in unplaced)
@@ -186,7 +222,7 @@ def _still_helps(facts: ServiceFacts) -> bool:
     new = [pod for pod in _current(facts, facts.pods) if is_well(facts, pod)]
     if facts.spec.kind is ServiceKind.GATEWAY:
         return not new
-    return facts.spec.kind is ServiceKind.MACHINE and _has_passed(facts) and len(new) < facts.spec.replicas
+    return facts.spec.kind is not ServiceKind.READER and _has_passed(facts) and len(new) < facts.spec.replicas
 
 
 def _current(facts: ServiceFacts, pods: tuple[PodFacts, ...]) -> list[PodFacts]:
@@ -203,6 +239,8 @@ def _canary_set(facts: ServiceFacts) -> JsonObject:
     built["spec"]["replicas"] = 1
     built["spec"].pop("ordinals", None)
     container = built["spec"]["template"]["spec"]["containers"][0]
+    if facts.spec.kind is ServiceKind.HTTP:
+        return built
     container["readinessProbe"]["periodSeconds"] = 1
     flag, name = {
         ServiceKind.MACHINE: ("--replica", str(facts.lane.first_replica + REPLICAS_MAX - 1)),

@@ -11,7 +11,7 @@ from sequencer_operator.plan.names import (
     owned,
     service_labels,
 )
-from sequencer_operator.plan.service.command import METRICS_PORT, config_file
+from sequencer_operator.plan.service.command import METRICS_PORT, config_file, port_name
 from sequencer_operator.plan.service.drills import drill_job
 from sequencer_operator.plan.service.image_canary import canary_name
 from sequencer_operator.plan.service.network_policy import KIND, policy_name, policy_spec
@@ -23,21 +23,8 @@ from sequencer_operator.plan.service_facts import ServiceFacts
 def service_objects(facts: ServiceFacts) -> list[JsonObject]:
     """Build the objects that follow every change of the resource."""
     selector = {SERVICE_LABEL: facts.owner.name}
-    metrics = {"name": "metrics", "port": METRICS_PORT, "targetPort": "metrics", "protocol": "TCP"}
-    built: list[JsonObject] = [
-        {
-            "apiVersion": "v1",
-            "kind": "Service",
-            "metadata": _metadata(facts, facts.owner.name),
-            "spec": {
-                "clusterIP": "None",
-                "publishNotReadyAddresses": True,
-                "selector": selector,
-                "ports": [metrics],
-            },
-        },
-        _budget(facts, selector),
-    ]
+    built = [] if facts.spec.kind is ServiceKind.HTTP else [_headless(facts, selector)]
+    built.append(_budget(facts, selector))
     backup = facts.backup
     # The replicas of a secondary site drill by themselves.
     has_log = facts.spec.kind is ServiceKind.MACHINE and not (facts.identity and facts.identity.is_waiting)
@@ -53,11 +40,6 @@ def service_objects(facts: ServiceFacts) -> list[JsonObject]:
     return built
 
 
-def outside_name(service: str) -> str:
-    """Return the name of the Kubernetes service that routes clients to the active gateway."""
-    return f"{service}-gateway"
-
-
 def gateway_config(facts: ServiceFacts) -> JsonObject | None:
     """Build the immutable ConfigMap with `spec.config`; a change creates a new one."""
     if facts.spec.config is None:
@@ -69,6 +51,21 @@ def gateway_config(facts: ServiceFacts) -> JsonObject | None:
         "metadata": {**metadata, "labels": {**metadata["labels"], PART_LABEL: "config"}},
         "immutable": True,
         "data": {config_file(facts.spec)[1]: facts.spec.config},
+    }
+
+
+def _headless(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
+    metrics = {"name": "metrics", "port": METRICS_PORT, "targetPort": "metrics", "protocol": "TCP"}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": _metadata(facts, facts.owner.name),
+        "spec": {
+            "clusterIP": "None",
+            "publishNotReadyAddresses": True,
+            "selector": selector,
+            "ports": [metrics],
+        },
     }
 
 
@@ -111,14 +108,18 @@ def _way_in(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
     network = facts.spec.network
     assert network is not None  # noqa: S101  # the caller has looked
     port: JsonObject = {
-        "name": "gateway",
+        "name": port_name(facts.spec),
         "port": network.port,
-        "targetPort": "gateway",
+        "targetPort": port_name(facts.spec),
         "protocol": "TCP",
     }
     if network.node_port is not None:
         port["nodePort"] = network.node_port
     spec: JsonObject = {"type": network.type, "selector": selector, "ports": [port]}
+    name = facts.owner.name if facts.spec.kind is ServiceKind.HTTP else f"{facts.owner.name}-gateway"
+    if facts.spec.kind is ServiceKind.HTTP and network.type == "ClusterIP":
+        # That is the default of Kubernetes. A Service that was taken over keeps its load balancer.
+        del spec["type"]
     if network.external_traffic_policy is not None:
         spec["externalTrafficPolicy"] = network.external_traffic_policy
     if network.source_ranges:
@@ -128,7 +129,7 @@ def _way_in(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": {**_metadata(facts, outside_name(facts.owner.name)), "annotations": annotations},
+        "metadata": {**_metadata(facts, name), "annotations": annotations},
         "spec": spec,
     }
 

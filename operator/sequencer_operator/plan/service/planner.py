@@ -56,8 +56,8 @@ from sequencer_operator.plan.service.halts import (
 )
 from sequencer_operator.plan.service.image_canary import (
     image_canary_claim,
-    is_in_the_way,
     is_unproved,
+    must_wait,
     plan_image_canary,
 )
 from sequencer_operator.plan.service.inputs import judge_inputs
@@ -67,6 +67,7 @@ from sequencer_operator.plan.service.replica_advice import VOLUME_LOST, replica_
 from sequencer_operator.plan.service.rollback import judge_rollback
 from sequencer_operator.plan.service.rollout import (
     is_outdated,
+    is_steady,
     is_well,
     lacks_content,
     plan_replacements,
@@ -101,7 +102,7 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     wanted, is_held = wanted_versions(facts), is_unproved(facts)
     for version in wanted:
         steps = _plan_set(replace(version, is_fixed=True) if is_held and version is wanted[0] else version)
-        actions += [one for one in steps if not (isinstance(one, DeletePod) and is_in_the_way(facts))]
+        actions += [one for one in steps if not (isinstance(one, DeletePod) and must_wait(facts, one))]
     kept = [as_it_is(facts, one) for one in facts.others] + ([] if facts.set is None else [facts])
     for version in kept:
         if all(version.spec.version != one.spec.version for one in wanted):
@@ -114,10 +115,15 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
 def _plan_objects(facts: ServiceFacts) -> list[Action]:
     """Create or update all objects except the StatefulSets."""
     actions: list[Action] = []
+    is_waiting = facts.identity is not None and facts.identity.is_waiting
     for manifest in service_objects(facts):
         found = facts.objects.get((manifest["kind"], manifest["metadata"]["name"]))
+        if manifest["kind"] in facts.inherited:
+            # The Service keeps its address, and its clients move once the new pods can serve them.
+            if is_waiting or any(is_steady(facts, pod) for pod in facts.pods):
+                actions.append(ApplyObject(manifest=manifest, reason=Reason.CHANGED))
         # The API server normalizes a pod template, so only its hash can be compared.
-        if not covers(
+        elif not covers(
             found, {"metadata": manifest["metadata"]} if manifest["kind"] == "CronJob" else manifest
         ):
             actions.append(
@@ -305,6 +311,7 @@ def _silence(facts: ServiceFacts) -> dict[str, Claim]:
     is_confirmed = {
         ServiceKind.MACHINE: log is not None and not log.is_down,
         ServiceKind.GATEWAY: True,
+        ServiceKind.HTTP: True,
         ServiceKind.READER: facts.leader is not None,
     }
     if is_confirmed[facts.spec.kind]:
@@ -377,7 +384,8 @@ def _claims(
     if facts.set is not None and len(facts.pods) < facts.spec.replicas:
         troubles[f"{facts.spec.replicas - len(facts.pods)} without a pod"] = facts.set.refused
     troubles = {name: trouble for name, trouble in troubles.items() if trouble}
-    unknown = Advice("ReplicasNotReady", "Fix the reported problem, or see `kubectl logs --previous`.")
+    logs = "kubectl logs" if any(pod.waits_for for pod in facts.pods) else "kubectl logs --previous"
+    unknown = Advice("ReplicasNotReady", f"Fix the reported problem, or see `{logs}`.")
     codes = dict(found.values())
     own = (
         VOLUME_LOST if name in lost else replica_advice(trouble, codes.get(trouble, ""))

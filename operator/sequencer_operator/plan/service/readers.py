@@ -38,7 +38,8 @@ _OUTAGES: Final = {"reader_stopped", "reader_retrying", "reader_off"}
 
 def plan_finalizer(facts: ServiceFacts) -> list[Action]:
     """Add the finalizer to a reader or gateway, before the log can know it."""
-    if facts.spec.kind is ServiceKind.MACHINE or READER_FINALIZER in facts.owner.finalizers:
+    has_hold = facts.spec.kind in (ServiceKind.GATEWAY, ServiceKind.READER)
+    if not has_hold or READER_FINALIZER in facts.owner.finalizers:
         return []
     return [SetFinalizer(name=READER_FINALIZER, is_present=True, reason=Reason.MISSING)]
 

@@ -6,7 +6,7 @@
    repair them.
 3. A healthy replica is replaced only if all others have been healthy for `STEADY_S`. State machine replicas go in
    descending order. Warm gateways and readers go before the active one, which hands over as it stops. So the role
-   moves once, and not once for each replica.
+   moves once, and not once for each replica. HTTP gateways have no role, and go in any order.
 4. No running pod is replaced while an object that its version needs is missing; see `references`.
 
 Invariant: a replacement never stops the last replica that answers, if `replicas` is above 1. Kubernetes' own
@@ -39,7 +39,13 @@ def is_well(facts: ServiceFacts, pod: PodFacts) -> bool:
     """Return whether a replica is healthy. Warm gateways are, also those that are not ready for lack of a relay."""
     if pod.is_deleting or pod.port_trouble:
         return False
-    return pod.is_ready if facts.spec.kind is ServiceKind.MACHINE else pod.has_started
+    return pod.has_started if facts.spec.kind in (ServiceKind.GATEWAY, ServiceKind.READER) else pod.is_ready
+
+
+def is_steady(facts: ServiceFacts, pod: PodFacts) -> bool:
+    """Return whether a replica has been healthy for `STEADY_S`."""
+    is_recent = pod.ready_at is not None and facts.now - pod.ready_at < timedelta(seconds=STEADY_S)
+    return is_well(facts, pod) and not is_recent
 
 
 def is_outdated(facts: ServiceFacts, pod: PodFacts, template: str) -> bool:
@@ -95,15 +101,11 @@ def plan_replacements(facts: ServiceFacts, template: str) -> list[Action]:
         # The replica that was replaced before must have started, but need not be ready: it may be waiting for this one.
         has_room = all(pod.has_started for pod in facts.pods if pod not in outdated)
         return [_delete(unwell[-1], Reason.OUTDATED)] if has_room else []
-    if not all(is_well(facts, pod) and _is_steady(facts, pod) for pod in facts.pods):
+    if not all(is_steady(facts, pod) for pod in facts.pods):
         return []
     if facts.spec.kind is ServiceKind.MACHINE:
         return [_delete(outdated[-1], Reason.OUTDATED)]
     return [_delete(min(outdated, key=lambda pod: pod.acts), Reason.OUTDATED)]
-
-
-def _is_steady(facts: ServiceFacts, pod: PodFacts) -> bool:
-    return pod.ready_at is None or facts.now - pod.ready_at >= timedelta(seconds=STEADY_S)
 
 
 def _delete(pod: PodFacts, reason: Reason) -> DeletePod:

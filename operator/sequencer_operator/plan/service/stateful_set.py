@@ -8,7 +8,7 @@ there is one, and otherwise from any sequencer node.
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.pods import IMAGE_USER
-from sequencer_operator.api.service import ServiceKind, StateType
+from sequencer_operator.api.service import ServiceKind, StateMachineServiceSpec, StateType
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     CODE_ANNOTATION,
@@ -32,6 +32,7 @@ from sequencer_operator.plan.service.command import (
     STATE_PATH,
     arguments,
     config_file,
+    port_name,
     role_of,
     takeover_timeout_s,
 )
@@ -58,7 +59,7 @@ def service_template_hash(facts: ServiceFacts) -> str:
     if facts.is_fixed and facts.set is not None:
         return facts.set.template
     wanted: object = replica_fields(facts.spec)
-    if facts.spec.kind is not ServiceKind.MACHINE:
+    if facts.spec.kind in (ServiceKind.GATEWAY, ServiceKind.READER):
         wanted = [wanted, takeover_timeout_s(facts)]
     if facts.lane.previous or facts.lane.start:
         wanted = [wanted, write_lane(facts.lane)]
@@ -134,7 +135,9 @@ def service_set(facts: ServiceFacts) -> JsonObject:
                 "spec": claim,
             }
         ]
-    with_certificate(built, spec.cluster_ref, service_identity(owner.name), facts.tls)
+    # The metrics of an HTTP gateway name no caller, so Prometheus needs no certificate for them.
+    tls = "optional" if facts.tls and spec.kind is ServiceKind.HTTP else facts.tls
+    with_certificate(built, spec.cluster_ref, service_identity(owner.name), tls)
     add_user_settings(built["spec"]["template"], spec)
     return built
 
@@ -200,7 +203,7 @@ def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
         pod["nodeSelector"] = dict(spec.placement.node_selector)
     if spec.state.type is StateType.EPHEMERAL:
         pod["volumes"].append({"name": "state", "emptyDir": {}})
-    if facts.data_path:
+    if _reads_files(facts):
         path = {"path": facts.data_path, "type": "DirectoryOrCreate"}
         pod["volumes"].append({"name": "members", "hostPath": path})
     if spec.config is not None:
@@ -208,6 +211,11 @@ def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
             {"name": "config", "configMap": {"name": gateway_config_name(facts.owner, spec.config)}}
         )
     return pod
+
+
+def _reads_files(facts: ServiceFacts) -> bool:
+    """Return whether the pods mount the data of the members on their Kubernetes node."""
+    return bool(facts.data_path) and facts.spec.kind is not ServiceKind.HTTP
 
 
 def _members(facts: ServiceFacts) -> list[JsonObject]:
@@ -225,7 +233,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
     spec, backup = facts.spec, facts.backup
     ports: list[JsonObject] = [{"name": "metrics", "containerPort": METRICS_PORT, "protocol": "TCP"}]
     if spec.network is not None:
-        ports.append({"name": "gateway", "containerPort": spec.network.port, "protocol": "TCP"})
+        ports.append({"name": port_name(spec), "containerPort": spec.network.port, "protocol": "TCP"})
     mounts: list[JsonObject] = [
         {"name": "secret", "mountPath": SECRET_PATH, "readOnly": True},
         {"name": "state", "mountPath": STATE_PATH},
@@ -241,7 +249,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
     if spec.config is not None:
         mounts.append({"name": "config", "mountPath": config_file(spec)[0], "readOnly": True})
 
-    if facts.data_path:
+    if _reads_files(facts):
         mounts.append({"name": "members", "mountPath": MEMBERS_PATH, "readOnly": True})
 
     def from_field(path: str) -> JsonObject:
@@ -276,7 +284,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
                 if spec.kind is not ServiceKind.GATEWAY
                 else [{"name": "SEQUENCER_LINGER_S", "value": f"{LINGER_S:g}"}]
             ),
-            *(_members(facts) if facts.data_path else []),
+            *(_members(facts) if _reads_files(facts) else []),
             *(
                 []
                 if spec.publish is None
@@ -284,7 +292,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
             ),
             *(
                 []
-                if spec.network is None
+                if spec.network is None or spec.kind is not ServiceKind.GATEWAY
                 else [{"name": "SEQUENCER_CHECK_PORT", "value": str(spec.network.port)}]
             ),
         ],
@@ -294,7 +302,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "resources": amounts(spec.resources.cpu, spec.resources.memory),
         "securityContext": locked_down(),
-        **_probes(spec.kind),
+        **_probes(spec),
         "volumeMounts": mounts,
     }
 
@@ -316,21 +324,25 @@ def _stores(backup: Backup | None) -> list[JsonObject]:
     ]
 
 
-def _probes(kind: ServiceKind) -> JsonObject:
-    def probe(path: str, **timing: int) -> JsonObject:
-        return {"httpGet": {"path": path, "port": "metrics"}, **timing}
+def _probes(spec: StateMachineServiceSpec) -> JsonObject:
+    def probe(path: str, port: str = "metrics", **timing: int) -> JsonObject:
+        return {"httpGet": {"path": path, "port": port}, **timing}
 
-    if kind is ServiceKind.MACHINE:
-        # Images of the first release answer every path with their metrics.
-        started, alive, ready = "/healthz", "/healthz", "/readyz"
-    else:
-        started, alive, ready = "/startedz", "/healthz", "/readyz"
+    match spec.kind:
+        case ServiceKind.GATEWAY:
+            # Clients are routed to ready gateways. Without a relay, only the active one is ready, so gateways are
+            # probed often, and a single failure counts.
+            ready = probe("/readyz", periodSeconds=1, timeoutSeconds=2, failureThreshold=1)
+        case ServiceKind.HTTP:
+            # Load balancers copy this probe only if it uses the serving port. The other probes cannot use that port,
+            # which is closed while the gateway waits, for example at a secondary site.
+            ready = probe("/readyz", port_name(spec), periodSeconds=2, timeoutSeconds=2)
+        case ServiceKind.MACHINE | ServiceKind.READER:
+            ready = probe("/readyz", periodSeconds=5, timeoutSeconds=2)
+    # Images of the first release answer every path with their metrics.
+    started = "/startedz" if spec.kind in (ServiceKind.GATEWAY, ServiceKind.READER) else "/healthz"
     return {
         "startupProbe": probe(started, periodSeconds=1, timeoutSeconds=2, failureThreshold=600),
-        "livenessProbe": probe(alive, periodSeconds=10, timeoutSeconds=5, failureThreshold=6),
-        # Clients are routed to ready gateways. Without a relay, only the active one is ready, so gateways are probed
-        # often, and a single failure counts.
-        "readinessProbe": probe(ready, periodSeconds=5, timeoutSeconds=2)
-        if kind is not ServiceKind.GATEWAY
-        else probe(ready, periodSeconds=1, timeoutSeconds=2, failureThreshold=1),
+        "livenessProbe": probe("/healthz", periodSeconds=10, timeoutSeconds=5, failureThreshold=6),
+        "readinessProbe": ready,
     }
