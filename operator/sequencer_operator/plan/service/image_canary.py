@@ -10,8 +10,8 @@
 An HTTP gateway gets the extra pod for each replacement, whatever has changed. That pod serves until all others are
 replaced, so even a single replica fails no request.
 
-Invariant: no pod of the old image is stopped for an image that has not passed. The only exception is a service, a reader
-or several HTTP gateways whose extra pod fits on no Kubernetes node: their own pods then make the check, one at a time.
+Invariant: no pod of the old image is stopped for an image that has not passed. The only exception is a service or
+reader whose extra pod fits on no Kubernetes node: its own pods then make the check, one at a time.
 
 Invariant: the operator never stops the last HTTP gateway that serves, not even the extra pod of a superseded release.
 """
@@ -71,7 +71,7 @@ def must_wait(asked: ServiceFacts, deletion: DeletePod) -> bool:
     That of an HTTP gateway must serve first. Others may have to go first: they could take the role, or the room.
     """
     facts = _requested(asked)
-    if facts.spec.kind is ServiceKind.HTTP and not _lacks_room(facts):
+    if facts.spec.kind is ServiceKind.HTTP:
         return deletion.reason is Reason.OUTDATED and is_unproved(asked)
     if facts.spec.kind is ServiceKind.GATEWAY or (facts.canary_set is None and not facts.canary_pods):
         return False
@@ -209,9 +209,7 @@ def _serves_alone(facts: ServiceFacts, is_enough: Callable[[ServiceFacts, PodFac
 
 
 def _lacks_room(facts: ServiceFacts) -> bool:
-    if facts.spec.kind is ServiceKind.GATEWAY or (
-        facts.spec.kind is ServiceKind.HTTP and len(facts.pods) < 2
-    ):
+    if facts.spec.kind in (ServiceKind.GATEWAY, ServiceKind.HTTP):
         return False
     unplaced = (pod for pod in _current(facts, facts.canary_pods) if pod.trouble and not pod.kube_node)
     return any(pod.is_older(facts.now - _ROOM_WAIT) and not pod.fails for pod in unplaced)
