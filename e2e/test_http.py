@@ -1,27 +1,30 @@
-"""The project of `sequencer new` serves HTTP on Kubernetes, and a rolling restart of its gateway fails no request.
+"""The HTTP gateway of `sequencer new` moves out of its Deployment, gets releases, and follows a switchover.
 
-Real: the installed wheel, the generated Dockerfile and manifests, the operator, and a caller in a pod.
+Real: the manifests, images and operator of release 0.4.0 and of this build, and callers behind the Kubernetes service.
+No request may fail, and each transfer must be booked once.
 """
 
 import json
-from functools import partial
-from importlib.metadata import version
+import shutil
+import subprocess
+import sys
+from pathlib import Path
 
+import httpx2
 import pytest
+from released.build import released_build
 from support.http.site import AUDIENCE, ISSUER, Issuer
-from support.shown_output import run_shell
 
 from e2e.cluster import until
-from e2e.workstation import REGISTRY, workstation
+from e2e.faulty_nodes import load_released, released_operator, released_root
+from e2e.images.variants import load_variant
+from e2e.namespaces import new_namespace
+from e2e.operated_cluster import KIND, SMALL, Resource
 
-IMAGE = f"{REGISTRY}/ledger:1"
-DEPLOY = f"""
-docker build --build-arg BASE_IMAGE={REGISTRY}/sequencer-node:{version("sequencer-node")} --tag {IMAGE} --push .
-printf '[tool.sequencer.cluster]\\nbackup = false\\n' >> pyproject.toml
-sequencer manifests --image {IMAGE} | kubectl apply -f -
-kubectl wait --for=condition=Ready sms/ledger --timeout=5m
-kubectl rollout status deployment/api --timeout=5m
-"""
+pytestmark = [pytest.mark.soak, pytest.mark.alone]
+
+STEP_S = 300
+PRUNE = ("--prune", "--applyset=ledger")
 CALLER = """
 import http.client, itertools, json, os, sys, threading, time
 
@@ -40,11 +43,11 @@ def pay(is_kept):
             key = {"Idempotency-Key": f"{is_kept}-{number}"}
             say(send(connection, "POST", "/transfers", '{"target": "bob", "cents": 1}', **key)[0])
         except (OSError, http.client.HTTPException) as error:
-            say(repr(error))
+            say(time.strftime("%T"), is_kept, repr(error))
             connection.close()
         if not is_kept:
             connection.close()
-        time.sleep(0.02)
+        time.sleep(0.05)
 
 threads = [threading.Thread(target=pay, args=(one,)) for one in (True, False)]
 [one.start() for one in threads]
@@ -54,41 +57,177 @@ say("end", json.loads(send(connection, "GET", "/balance")[1])["cents"], send(con
 """
 
 
-@pytest.mark.soak
-@pytest.mark.alone  # The default resources of a cluster and its services need most cores of a small host.
-@pytest.mark.usefixtures("operator")
-def test_a_rolling_restart_fails_no_request(namespace, tmp_path, say):
-    home, issuer = tmp_path / "home", Issuer()
-    home.mkdir()
+class Project:
+    """The project of `sequencer new`, with the issuer of its tokens. `python` has the release that writes its files."""
+
+    def __init__(self, folder, python):
+        self.folder, self.python, self.issuer = folder / "ledger", python, Issuer()
+        self.run("new", self.folder, cwd=folder)
+        (self.folder / "keys.json").write_text(json.dumps({"keys": [self.issuer.public]}))
+        self.edit(
+            "\nport =", f'\ntokens = {{ issuer = "{ISSUER}", audience = "{AUDIENCE}", keys = "keys.json" }}\nport ='
+        )
+
+    def run(self, *words, cwd=None):
+        command = [self.python, "-B", "-m", "sequencer.cli", *words]
+        return subprocess.run(command, cwd=cwd or self.folder, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    def edit(self, old, new):
+        file = self.folder / "pyproject.toml"
+        assert old in file.read_text()
+        file.write_text(file.read_text().replace(old, new, 1))
+
+    def build(self, provider, tag, base=None):
+        root = self.folder.with_name(f"image-{tag}")
+        if base is not None:
+            shutil.copytree(base, root, symlinks=True)
+        shutil.copytree(self.folder, root / "app")
+        return load_variant(provider, "sequencer-node", f"localhost/http-ledger:{tag}", root=root)
+
+    def deploy(self, namespace, image, *options):
+        namespace.run("apply", *options, "--filename=-", stdin=self.run("manifests", "--image", image))
+
+
+def wait_for(what, look):
+    until(what, look, limit_s=STEP_S, look="See `kubectl describe sms`, and the logs of the pods.")
+
+
+def wait_until_ready(namespace, *names):
+    namespace.run("wait", "--for=condition=Ready", f"--timeout={STEP_S}s", *names)
+
+
+def test_the_move_from_a_deployment_and_later_releases_fail_no_request(
+    namespace, provider, operator, tmp_path, monkeypatch, say
+):
+    monkeypatch.setenv("KUBECTL_APPLYSET", "true")
+    project, api = Project(tmp_path, released_build().python), Resource(namespace, "statemachineservice", "api")
+    members = f'[tool.sequencer.cluster]\nreplicas = 1\nimage = "{load_released(provider)}"\n'
+    project.edit("[tool.mypy]", members + "\n[tool.mypy]")
+    old = project.build(provider, "released", released_root())
 
     def answers():
         return namespace.run("logs", "caller").splitlines()
 
-    def wait_for(what, look):
-        until(what, look, limit_s=120, look="See the logs of the pods.")
+    def wait_for_answers():
+        goal = len(answers()) + 40
+        wait_for("more answers", lambda: len(answers()) > goal)
 
-    with workstation(tmp_path, namespace) as user:
-        shell = partial(run_shell, variables=user.variables, limit_s=600)
-        shell("sequencer new ledger", home)
-        (home / "ledger/keys.json").write_text(json.dumps({"keys": [issuer.public]}))
-        tokens = f'tokens = {{ issuer = "{ISSUER}", audience = "{AUDIENCE}", keys = "keys.json" }}\n'
-        project = home / "ledger/pyproject.toml"
-        project.write_text(project.read_text().replace("port =", tokens + "port =", 1))
-        shell(DEPLOY, home / "ledger")
-        words = ("--restart=Never", f"--image={IMAGE}", "--command", "--", "python", "-c", CALLER)
-        namespace.run("run", "caller", *words, issuer.token("ann"))
+    def pods():
+        selected = ("--selector=sequencer.dev/service=api", "--output=jsonpath={.items[*].metadata.uid}")
+        return set(namespace.run("get", "pods", *selected).split())
+
+    say("deploying with release 0.4.0")
+    with released_operator(provider, operator):
+        project.deploy(namespace, old, *PRUNE)
+        wait_for("the Deployment serves", lambda: len(namespace.ready_pods("sequencer.dev/http=api")) == 2)
+        words = ("--restart=Never", f"--image={old}", "--command", "--", "python", "-c", CALLER)
+        namespace.run("run", "caller", *words, project.issuer.token("ann"))
         namespace.wait_for_pods("run=caller", 1)
-        wait_for("the first answers", lambda: len(answers()) > 20)
-        for _ in range(3):
-            old = namespace.ready_pods("sequencer.dev/http=api")
-            shell("kubectl rollout restart deployment/api; kubectl rollout status deployment/api", home)
-            wait_for(
-                "the old pods are gone", lambda old=old: not old & set(namespace.run("get", "pods").split())
-            )
-        namespace.run("exec", "caller", "--", "python", "-c", "open('/dev/shm/stop', 'w')")
-        wait_for("the caller ends", lambda: answers()[-1].startswith("end"))
+        wait_for_answers()
+        objects = ("get", "deployment,service,pdb", "api", "--output=jsonpath={..resourceVersion}")
+        before = namespace.run(*objects)
+    project.python = Path(sys.executable)
+    project.edit("replicas = 1\n", "replicas = 1\nbackup = false\n")
+    first = project.build(provider, "1")
+    assert namespace.run(*objects) == before, "the new operator has changed an object of the Deployment"
+
+    say("moving the gateway, with pruning")
+    address = namespace.run("get", "service", "api", "--output=jsonpath={.spec.clusterIP}")
+    namespace.run("label", "deployment,service", "api", "applyset.kubernetes.io/part-of-")
+    project.deploy(namespace, first, *PRUNE)
+    wait_until_ready(namespace, "sms/api", "sms/ledger")
+    wait_for_answers()
+    namespace.run("delete", "deployment", "api", "--cascade=foreground")
+    wait_for("its identity is gone", lambda: "api" not in Resource(namespace, KIND, "main").status()["tls"]["identities"])
+    assert namespace.run("get", "service", "api", "--output=jsonpath={.spec.clusterIP}") == address
+
+    say("a release that never becomes ready")
+    working = pods()
+    project.edit("keys.json", "${KEYS:-keys.json}")
+    second = project.build(provider, "2")
+    api.patch({"image": second, "env": [{"name": "KEYS", "value": "missing.json"}]})
+    wait_for("the reason", lambda: "missing.json" in api.condition("Stalled").get("message", ""))
+    say(api.condition("Stalled")["message"])
+    assert working < pods() and api.condition("Available")["status"] == "True"
+
+    say("its correction, with a single replica")
+    api.patch({"env": None, "replicas": 1})
+    wait_until_ready(namespace, "sms/api")
+    wait_for("the other pods are gone", lambda: len(pods()) == 1)
+    assert not working & pods()
+    wait_for_answers()
+
+    namespace.run("exec", "caller", "--", "python", "-c", "open('/dev/shm/stop', 'w')")
+    wait_for("the caller ends", lambda: answers()[-1].startswith("end"))
     *statuses, end = answers()
     say(f"{len(statuses)} requests")
     # Beyond the daily limit, the ledger refuses.
     assert set(statuses) <= {"201", "402"}
     assert end == f"end {10_000 - statuses.count('201')} 200"
+
+
+@pytest.mark.usefixtures("operator")
+def test_a_secondary_site_is_healthy_and_serves_after_the_switchover_instead_of_the_primary(
+    namespace, provider, kubectl, kube_nodes, storage, tmp_path, say
+):
+    project = Project(tmp_path, sys.executable)
+    project.edit("\nport =", '\nreplicas = 1\nnetwork.type = "NodePort"\nport =')
+    project.edit("\nversion =", "\nreplicas = 1\nversion =")
+    image, spec = project.build(provider, "sites"), SMALL | {"replicas": 1, "backup": storage.backup}
+
+    def client(site):
+        port = site.run("get", "service", "api", "--output=jsonpath={.spec.ports[0].nodePort}")
+        headers = {"Authorization": f"Bearer {project.issuer.token('ann')}"}
+        url = f"http://{kube_nodes[0].address}:{port}"
+        return httpx2.Client(base_url=url, headers=headers, trust_env=False, timeout=15)
+
+    def pay(site, key):
+        try:
+            with client(site) as caller:
+                body = {"target": "bob", "cents": 100}
+                return caller.post("/transfers", json=body, headers={"Idempotency-Key": key}).status_code
+        except httpx2.TransportError:
+            return None
+
+    def next_booking(site, after):
+        """Return the id and the key of the first booking behind an id."""
+        with client(site) as caller, caller.stream("GET", "/events", params={"after": after}) as stream:
+            fields = {}
+            for line in stream.iter_lines():
+                if not line and fields.get("event") == "Booked":
+                    return fields["id"], json.loads(fields["data"])["key"]
+                name, _, value = line.partition(": ")
+                fields = fields | {name: value} if line else {}
+        raise AssertionError(f"the stream has ended with {stream.status_code}")
+
+    with new_namespace(kubectl) as far:
+        for site in (namespace, far):
+            storage.grant(site)
+        primary, secondary = Resource(namespace, KIND, "main"), Resource(far, KIND, "main")
+        primary.apply(spec)
+        project.deploy(namespace, image)
+        wait_until_ready(namespace, "sms/api")
+        wait_for("a transfer", lambda: pay(namespace, "first") == 201)
+        last, _ = next_booking(namespace, 0)
+        assert pay(namespace, "second") == 201
+
+        say("starting the secondary site")
+        restore = {"cluster": primary.status()["clusterId"]}
+        secondary.apply(spec | {"bootstrap": {"restore": restore | {"prepareOnly": True}}})
+        project.deploy(far, image)
+        wait_until_ready(far, "seq/main", "sms/ledger", "sms/api")
+        api = Resource(far, "statemachineservice", "api")
+        assert (api.status()["phase"], pay(far, "early")) == ("Secondary", None)
+
+        say("switching over")
+        waiting = far.pod_uid("api-0")
+        secondary.apply(spec | {"bootstrap": {"restore": restore | {"prepareOnly": False, "replace": True}}})
+        wait_for("a transfer at the new site", lambda: pay(far, "third") == 201)
+        assert far.pod_uid("api-0") == waiting
+        assert pay(namespace, "late") in (None, 503)
+        assert next_booking(far, last)[1] == "second"
+        with client(far) as caller:
+            assert caller.get("/balance").json()["cents"] == 9700
+        wait_for("the new site is available", lambda: api.condition("Available")["status"] == "True")
+        say(Resource(namespace, "statemachineservice", "api").wait_for_condition("Available", "False")["message"])
+        assert pay(namespace, "late") is None
