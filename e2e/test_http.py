@@ -65,12 +65,15 @@ class Project:
         self.run("new", self.folder, cwd=folder)
         (self.folder / "keys.json").write_text(json.dumps({"keys": [self.issuer.public]}))
         self.edit(
-            "\nport =", f'\ntokens = {{ issuer = "{ISSUER}", audience = "{AUDIENCE}", keys = "keys.json" }}\nport ='
+            "\nport =",
+            f'\ntokens = {{ issuer = "{ISSUER}", audience = "{AUDIENCE}", keys = "keys.json" }}\nport =',
         )
 
     def run(self, *words, cwd=None):
         command = [self.python, "-B", "-m", "sequencer.cli", *words]
-        return subprocess.run(command, cwd=cwd or self.folder, check=True, stdout=subprocess.PIPE, text=True).stdout
+        return subprocess.run(
+            command, cwd=cwd or self.folder, check=True, stdout=subprocess.PIPE, text=True
+        ).stdout
 
     def edit(self, old, new):
         file = self.folder / "pyproject.toml"
@@ -100,7 +103,10 @@ def test_the_move_from_a_deployment_and_later_releases_fail_no_request(
     namespace, provider, operator, tmp_path, monkeypatch, say
 ):
     monkeypatch.setenv("KUBECTL_APPLYSET", "true")
-    project, api = Project(tmp_path, released_build().python), Resource(namespace, "statemachineservice", "api")
+    project, api = (
+        Project(tmp_path, released_build().python),
+        Resource(namespace, "statemachineservice", "api"),
+    )
     members = f'[tool.sequencer.cluster]\nreplicas = 1\nimage = "{load_released(provider)}"\n'
     project.edit("[tool.mypy]", members + "\n[tool.mypy]")
     old = project.build(provider, "released", released_root())
@@ -138,7 +144,10 @@ def test_the_move_from_a_deployment_and_later_releases_fail_no_request(
     wait_until_ready(namespace, "sms/api", "sms/ledger")
     wait_for_answers()
     namespace.run("delete", "deployment", "api", "--cascade=foreground")
-    wait_for("its identity is gone", lambda: "api" not in Resource(namespace, KIND, "main").status()["tls"]["identities"])
+    wait_for(
+        "its identity is gone",
+        lambda: "api" not in Resource(namespace, KIND, "main").status()["tls"]["identities"],
+    )
     assert namespace.run("get", "service", "api", "--output=jsonpath={.spec.clusterIP}") == address
 
     say("a release that never becomes ready")
@@ -229,5 +238,9 @@ def test_a_secondary_site_is_healthy_and_serves_after_the_switchover_instead_of_
         with client(far) as caller:
             assert caller.get("/balance").json()["cents"] == 9700
         wait_for("the new site is available", lambda: api.condition("Available")["status"] == "True")
-        say(Resource(namespace, "statemachineservice", "api").wait_for_condition("Available", "False")["message"])
+        say(
+            Resource(namespace, "statemachineservice", "api").wait_for_condition("Available", "False")[
+                "message"
+            ]
+        )
         assert pay(namespace, "late") is None

@@ -1,7 +1,7 @@
 """No sequence of releases leaves an HTTP gateway without a pod that serves, and a working release always completes.
 
-Input: good and broken releases, restarts, changed Secrets and scaling, at any moment of earlier ones, with slow pods and
-an operator that dies between any two actions. Kubernetes is the model of `support.operator.http_pods`.
+Input: good and broken releases, restarts, changed Secrets and scaling, at any moment of earlier ones, with slow pods
+and an operator that dies between actions. Kubernetes is the model of `support.operator.http_pods`.
 """
 
 from hypothesis import example, given, settings
@@ -18,7 +18,9 @@ STEPS = st.tuples(CHANGES, st.integers(1, 16), st.integers(0, 7), st.sampled_fro
 @example(replicas=1, steps=[("2", 10, 2, None), ("crashes", 16, 2, None), ("3", 16, 7, None)])
 @example(replicas=1, steps=[("2", 10, 2, None), ("1", 16, 7, None), ("secret", 16, 7, None)])
 def test_a_pod_serves_through_any_releases(replicas, steps):
-    site = Site(("Secret", "keys", {"data": {"a": ""}}), replicas=replicas, envFrom=[{"secretRef": {"name": "keys"}}])
+    site = Site(
+        ("Secret", "keys", {"data": {"a": ""}}), replicas=replicas, envFrom=[{"secretRef": {"name": "keys"}}]
+    )
     site.run(10)
 
     def run(seconds, actions=None):

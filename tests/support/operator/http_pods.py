@@ -33,7 +33,11 @@ class Site(Objects):
         for kind, name, fields in (
             ("SequencerCluster", "main", {"spec": {"tls": {"mode": "Disabled"}}}),
             ("ConfigMap", "main-members", {"data": {"cluster": "c", "members.json": members}}),
-            ("StateMachineService", "api", {"spec": {"clusterRef": "main", "kind": "Http", "image": "1"} | spec}),
+            (
+                "StateMachineService",
+                "api",
+                {"spec": {"clusterRef": "main", "kind": "Http", "image": "1"} | spec},
+            ),
             *others,
         ):
             self.put({"kind": kind, "metadata": {"name": name}} | fields)
@@ -108,7 +112,9 @@ class Site(Objects):
                         self.remove("Pod", pod)
                 elif ("Pod", pod) not in self.stored:
                     metadata = {"name": pod, "ownerReferences": [{"uid": owner["metadata"]["uid"]}]}
-                    self.put({"kind": "Pod", "metadata": template["metadata"] | metadata, "spec": template["spec"]})
+                    self.put(
+                        {"kind": "Pod", "metadata": template["metadata"] | metadata, "spec": template["spec"]}
+                    )
         for pod in self.all("Pod"):
             if "ownerReferences" in pod["metadata"]:
                 pod["status"] = self._status(pod)
@@ -129,4 +135,9 @@ class Site(Objects):
         ready = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": f"{self.now():%FT%TZ}"}
         if (old := pod.get("status", {"conditions": [{}]})["conditions"][0]).get("status") == ready["status"]:
             ready = old if old["type"] == "Ready" else ready
-        return {"phase": "Running", "podIP": "10.0.0.2", "conditions": [ready], "containerStatuses": [container]}
+        return {
+            "phase": "Running",
+            "podIP": "10.0.0.2",
+            "conditions": [ready],
+            "containerStatuses": [container],
+        }

@@ -125,7 +125,9 @@ def test_a_replaced_site_is_not_available_and_says_why():
     site = running()
     site.closed = "The cluster is fenced, or was replaced."
     assert not site.run(2)
-    assert site.condition("Available")["status"] == "False" and site.closed in site.condition("Ready")["message"]
+    assert (
+        site.condition("Available")["status"] == "False" and site.closed in site.condition("Ready")["message"]
+    )
 
 
 def test_at_a_secondary_site_it_is_ready_while_its_pods_wait_and_they_take_over_as_they_are():

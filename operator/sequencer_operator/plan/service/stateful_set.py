@@ -337,7 +337,7 @@ def _probes(spec: StateMachineServiceSpec) -> JsonObject:
             # Load balancers copy this probe only if it uses the serving port. The other probes cannot use that port,
             # which is closed while the gateway waits, for example at a secondary site.
             ready = probe("/readyz", port_name(spec), periodSeconds=2, timeoutSeconds=2)
-        case ServiceKind.MACHINE | ServiceKind.READER:
+        case _:
             ready = probe("/readyz", periodSeconds=5, timeoutSeconds=2)
     # Images of the first release answer every path with their metrics.
     started = "/startedz" if spec.kind in (ServiceKind.GATEWAY, ServiceKind.READER) else "/healthz"
