@@ -20,6 +20,7 @@ from e2e.faulty_nodes import load_released, released_operator, released_root
 from e2e.images.variants import load_variant
 from e2e.namespaces import new_namespace
 from e2e.operated_cluster import KIND, SMALL, Resource
+from e2e.plugin import run_plugin
 
 pytestmark = [pytest.mark.soak, pytest.mark.alone]
 
@@ -155,9 +156,12 @@ def test_the_move_from_a_deployment_and_later_releases_fail_no_request(
     project.edit("keys.json", "${KEYS:-keys.json}")
     second = project.build(provider, "2")
     api.patch({"image": second, "env": [{"name": "KEYS", "value": "missing.json"}]})
-    wait_for("the reason", lambda: "missing.json" in api.condition("Stalled").get("message", ""))
+    wait_for("the reason", lambda: "tokens.keys" in api.condition("Stalled").get("message", ""))
     say(api.condition("Stalled")["message"])
     assert working < pods() and api.condition("Available")["status"] == "True"
+
+    shown = json.loads(run_plugin(namespace, "status", "--output=json"))
+    assert [(one["name"], one["ready"]) for one in shown["gateways"]] == [("api", "2/2")]
 
     say("its correction, with a single replica")
     api.patch({"env": None, "replicas": 1})
