@@ -76,10 +76,50 @@ class Touch(Struct, frozen=True):
     """Changes nothing."""
 
 
+@message(schema=107)
+class Hold(Struct, frozen=True):
+    """Notes an amount under a name of the caller's choice. No money moves."""
+
+    request: Request
+    account: str
+    name: str
+    cents: int
+    rate: Decimal = Decimal(1)
+
+
+@message(schema=108)
+class Held(Struct, frozen=True):
+    """A hold. Its id is as large as after many restores."""
+
+    id: int
+    account: str
+    name: str
+    cents: int
+    rate: Decimal
+
+
+@message(schema=109)
+class GetHold(Struct, frozen=True):
+    """Asks for a hold."""
+
+    account: str
+    name: str
+
+
+@message(schema=110)
+class Release(Struct, frozen=True):
+    """Ends the hold with an id."""
+
+    request: Request
+    account: str
+    id: int
+
+
 class Shop(StateMachine, name="shop", atomic=True, on_error="refuse"):
     """Each account begins with `OPENING` cents."""
 
-    requests: Requests[Booked | Refused]
+    requests: Requests[Booked | Refused | Held]
+    holds: Table[tuple[str, str], Held]
     changes: Table[str, int]
 
     @handles(Transfer, once=timedelta(hours=1))
@@ -103,6 +143,27 @@ class Shop(StateMachine, name="shop", atomic=True, on_error="refuse"):
             self.changes[account] = self.changes.get(account, 0) + cents
         booked = Booked(transfer.request.key, transfer.source, OPENING + self.changes[transfer.source])
         self.requests.answer(transfer.request, booked, ctx)
+
+    @handles(Hold, once=timedelta(hours=1))
+    def hold(self, hold: Hold, ctx):
+        """Note it."""
+        held = Held(2**62 + 2 * ctx.new_id() + 1, hold.account, hold.name, hold.cents, hold.rate)
+        self.holds[hold.account, hold.name] = held
+        self.requests.answer(hold.request, held, ctx)
+
+    @handles(Release, once=timedelta(hours=1))
+    def release(self, release: Release, ctx):
+        """Answer with the hold that has ended."""
+        for held in list(self.holds.values()):
+            if (held.account, held.id) == (release.account, release.id):
+                del self.holds[held.account, held.name]
+                return self.requests.answer(release.request, held, ctx)
+        raise Reject(Refused("no such hold"))
+
+    @answers(GetHold)
+    def held(self, query: GetHold, moment) -> Held | Refused:
+        """Find it."""
+        return self.holds.get((query.account, query.name)) or Refused("no such hold")
 
     @handles(Touch)
     def touch(self, touch: Touch, ctx):

@@ -158,8 +158,23 @@ def test_the_document_has_only_what_a_caller_writes(as_text):
         api["components"]["schemas"]["Booked"]["properties"]["balance"]["type"]
         == ("integer", "string")[as_text]
     )
+    assert body["properties"]["cents"].get("format") == ("int64", None)[as_text]
+    # A generated client must read an answer with a new field.
+    for answer in ("Booked", "GatewayProblem"):
+        assert api["components"]["schemas"][answer]["additionalProperties"]
     names = [one["operationId"] for methods in api["paths"].values() for one in methods.values()]
     assert len(set(names)) == len(names) == 5
+
+
+@pytest.mark.parametrize(
+    "origin",
+    ["https://a.example/", "https://*.example", "a.example", "https://A.example", "https://a.example:443"],
+)
+def test_an_origin_that_no_browser_sends_is_refused(origin):
+    for valid in ("http://localhost:5173", "http://[::1]:443", "capacitor://localhost", "*"):
+        assert load(GATEWAY.replace("https://app.example.com", valid) + ROUTES)
+    with expect_error(ConfigError):
+        load(GATEWAY.replace("https://app.example.com", origin) + ROUTES)
 
 
 def test_the_reference_has_each_code_with_its_status():

@@ -68,6 +68,8 @@ def _versions(part: Part, catalogue: Catalogue) -> dict[tuple[str, int], dict[in
 
 def _description(form: Form) -> dict[str, str]:
     found = {"(once)": span_text(form.once_ns / 1e9)} if form.once_ns else {}
+    if form.served:
+        found["(routes)"] = ", ".join(sorted({route for one in form.served for route in one.routes}))
     for name, record in form.records.items():
         # The class of an earlier version has another name.
         label = "" if name == form.name else f"{name}."

@@ -5,7 +5,8 @@
    message of clients, these are the forms that the services have accepted.
 3. Clients declare nothing. So the deployed class of an output or answer counts as a reader, too.
 4. A service may emit only schemas that nobody else owns or emits.
-5. A program whose deployed code the catalogue may lack is unchecked, which is no pass.
+5. The JSON of an HTTP gateway stays valid for its callers; see `callers`.
+6. A program whose deployed code the catalogue may lack is unchecked, which is no pass.
 
 The cluster enforces only rule 1. A break that the deployed code has as well is only a note: otherwise one accepted
 change would fail every later check.
@@ -18,8 +19,9 @@ from msgspec import Struct
 from msgspec.structs import force_setattr
 
 from sequencer._problems import Problem, Step, as_sentences
+from sequencer.catalogue.callers import broken_json, is_unknown_json
 from sequencer.catalogue.compatibility import differences
-from sequencer.catalogue.contract import CLIENTS, Conflict, unread
+from sequencer.catalogue.contract import CLIENTS, Conflict, deployed_as, unread
 from sequencer.catalogue.order import CYCLE_ADVICE, after_release, release_order, standing_conflicts
 from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
 
@@ -75,7 +77,7 @@ def check(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool = False
 def beyond_contract(
     new: Sequence[Part], catalogue: Catalogue, *, is_project: bool, allows_revert: bool = False
 ) -> list[SchemaFinding]:
-    """Return the findings of rules 2 to 4.
+    """Return the findings of rules 2 to 5.
 
     Args:
         allows_revert: Whether the return of an output to an earlier form is only a note, as the cluster permits it.
@@ -89,6 +91,17 @@ def beyond_contract(
         findings += _renumbered(part, before)
         findings += _old_frames(part, before, catalogue, allows_revert=allows_revert)
         findings += _dropped_inputs(part, before, [*new, *others], catalogue)
+        findings += (
+            SchemaFinding(
+                schema=schema,
+                message=catalogue.names()[schema],
+                who=CLIENTS,
+                field=field,
+                text=text,
+                steps=(Step(advice),),
+            )
+            for schema, field, text, advice in broken_json(part, before)
+        )
         for entry in part.current(WRITES):
             if catalogue.is_writer(part, entry):
                 findings += _ownership(part, entry, new, catalogue)
@@ -110,6 +123,9 @@ def unchecked_programs(new: Sequence[Part], catalogue: Catalogue) -> list[Proble
         elif str(part) not in declared and not is_new:
             why = "the catalogue lacks its deployed messages"
             advice = "If it runs, its log says why it has not declared them. If it is new"
+        elif is_unknown_json(part, deployed_as(part, catalogue)):
+            why = "its messages change, and the catalogue lacks its deployed routes"
+            advice = "Run its deployed code with this release first. If its callers are ready"
         else:
             continue
         step = Step(f"{advice}, pass --accept {part.name}.")

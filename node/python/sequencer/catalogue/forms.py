@@ -104,11 +104,18 @@ class Form(Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         once_ns: In the declaration of a service, the lifetime of the message's keys; 0 without `once`.
+        served: In the declaration of an HTTP gateway, the JSON of the message on its routes.
     """
 
     name: str
     records: dict[str, Record]
     once_ns: int = 0
+    served: tuple[Served, ...] = ()
+
+    @property
+    def bare(self) -> Form:
+        """The form without what only one program says about the message."""
+        return Form(self.name, self.records)
 
     @property
     def root(self) -> Record:
@@ -117,10 +124,23 @@ class Form(Struct, frozen=True, omit_defaults=True):
 
     def to_text(self) -> str:
         """Encode the form as JSON in printable ASCII."""
-        return json.dumps(msgspec.to_builtins(_with_shapes(self, _shortened)), separators=(",", ":"))
+        return json.dumps(msgspec.to_builtins(with_shapes(self, _shortened)), separators=(",", ":"))
 
 
-def _with_shapes(form: Form, change: Callable[[Shape], Shape]) -> Form:
+class Served(Struct, frozen=True, omit_defaults=True):
+    """The JSON of a message on some routes.
+
+    Attributes:
+        routes: Each is a method and a path; for an answer with its status, and for an event with its name.
+        version: Schema version of a request; 0 for an answer or event.
+    """
+
+    routes: tuple[str, ...]
+    form: Form
+    version: int = 0
+
+
+def with_shapes(form: Form, change: Callable[[Shape], Shape]) -> Form:
     """Return the form with a function applied to each shape, the inner ones first."""
 
     def changed(shape: Shape) -> Shape:
@@ -130,7 +150,8 @@ def _with_shapes(form: Form, change: Callable[[Shape], Shape]) -> Form:
         name: replace(record, fields=tuple(replace(one, shape=changed(one.shape)) for one in record.fields))
         for name, record in form.records.items()
     }
-    return replace(form, records=records)
+    served = tuple(replace(one, form=with_shapes(one.form, change)) for one in form.served)
+    return replace(form, records=records, served=served)
 
 
 def _shortened(shape: Shape) -> Shape:
@@ -147,7 +168,7 @@ def _lengthened(shape: Shape) -> Shape:
 def read_form(text: str) -> Form | None:
     """Decode a form; None if the text is none that this release understands."""
     try:
-        form = _with_shapes(msgspec.json.decode(text, type=Form), _lengthened)
+        form = with_shapes(msgspec.json.decode(text, type=Form), _lengthened)
     except msgspec.MsgspecError, RecursionError:
         return None
     return form if is_complete(form) else None
@@ -163,7 +184,7 @@ def is_complete(form: Form) -> bool:
         if len(shape.of) != {"list": 1, "dict": 2}.get(shape.kind, len(shape.of)):
             return False
         waiting += shape.of
-    return True
+    return all(is_complete(one.form) for one in form.served)
 
 
 @cache

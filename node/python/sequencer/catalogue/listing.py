@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from sequencer.catalogue.classes import json_schema
-from sequencer.catalogue.forms import Form, is_complete
+from sequencer.catalogue.forms import Form, Served, is_complete
 from sequencer.catalogue.values import READS, Catalogue, Entry, Owner, Part, PartKind, Use
 from sequencer.types import service_id
 
@@ -19,12 +19,14 @@ class User(Struct, frozen=True, omit_defaults=True):
     Attributes:
         uses: Names of `Use`, in lower case. `past` marks code that no longer runs.
         once_ns: Lifetime of the message's keys in this service; absent without `once`.
+        served: Its JSON on the routes of this HTTP gateway.
     """
 
     kind: PartKind
     name: str
     uses: list[str]
     once_ns: int = 0
+    served: tuple[Served, ...] = ()
 
 
 class Variant(Struct, frozen=True):
@@ -84,8 +86,9 @@ def to_listing(catalogue: Catalogue, schemas: Collection[int] | None = None) -> 
             if not catalogue.is_writer(part, entry):
                 uses &= ~Use.MENTIONS
             if uses & (READS | Use.EMITS | Use.REPLIES | Use.MENTIONS):
-                user = User(part.kind, part.name, [str(one.name).lower() for one in uses], entry.form.once_ns)
-                text = replace(entry.form, once_ns=0).to_text()
+                names_of_uses = [str(one.name).lower() for one in uses]
+                user = User(part.kind, part.name, names_of_uses, entry.form.once_ns, entry.form.served)
+                text = entry.form.bare.to_text()
                 users.setdefault((entry.schema, entry.version, text), []).append(user)
     messages = []
     for schema in sorted({*forms, *catalogue.owners} if schemas is None else schemas):
@@ -125,13 +128,13 @@ def read_listing(text: str, *, needs_all: bool = False) -> Catalogue:
             owners[message.schema] = Owner(message.version, service)
             services |= {} if service is None else {service: name}
         for variant in message.forms:
-            if not is_complete(variant.form):
+            served = (one.form for user in variant.users for one in user.served)
+            if not all(map(is_complete, (variant.form, *served))):
                 raise ValueError(f"a form of schema {message.schema} is incomplete")
             for user in variant.users:
                 uses = Use(sum(one for one in Use if str(one.name).lower() in user.uses))
-                entry = Entry(
-                    message.schema, variant.version, uses, replace(variant.form, once_ns=user.once_ns)
-                )
+                form = replace(variant.form, once_ns=user.once_ns, served=user.served)
+                entry = Entry(message.schema, variant.version, uses, form)
                 entries.setdefault((user.kind, user.name), []).append(entry)
     declared = listing.declared
     if declared is None:

@@ -7,7 +7,6 @@ from enum import IntFlag
 from typing import Any, Final, Literal, NamedTuple
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from sequencer import _native
 from sequencer._problems import Step
@@ -165,7 +164,7 @@ class Catalogue(Struct, frozen=True):
         found: dict[int, dict[int, list[Form]]] = {}
         for _, entry in entries:
             forms = found.setdefault(entry.schema, {}).setdefault(entry.version, [])
-            if (form := replace(entry.form, once_ns=0)) not in forms:
+            if (form := entry.form.bare) not in forms:
                 forms.append(form)
         return found
 

@@ -207,7 +207,9 @@ class Gateway:
                 in_url = {**query, **in_url}
             # It must not depend on the class of the message, which a release may change between two attempts.
             digest = sha256(_SORTED((route.method, exchange.path, given))).hexdigest()[:32] if key else ""
-            message = inputs.make(given, in_url, Request(key, caller.name, caller.roles, digest))
+            message = inputs.make(
+                given, in_url, Request(key, caller.name, caller.roles, digest), caller.accounts
+            )
             content: Content | None
             if route.kind == "query":
                 content, position = await self._cluster.query(route.service, message, caller.name)

@@ -37,13 +37,28 @@ _CODES: Final = {
         "inactive",
     ),
     "query": (*_OF_ALL, *_OF_ANSWERS),
-    "events": (*_OF_ALL, "cannot_resume", "too_many_streams"),
+    "events": (*_OF_ALL, "cannot_resume"),
 }
 _DESCRIPTION: Final = (
-    "After the status 429 or 503, or without any answer, repeat a command with the same Idempotency-Key. It takes "
-    "effect at most once. Each integer may also be sent as text."
+    "A command takes effect at most once for each Idempotency-Key. Only an answer of the service is definite for a "
+    "key: a listed status with application/json, or the problems not_handled and key_reused. After no answer, 408, "
+    "429 or any other 5xx, such as a proxy's 502, repeat the request unchanged, with the same key. Any other 4xx says "
+    "only that this attempt has not run: correct the request, and keep its key. An integer beyond 2^53 comes as text, "
+    "and each integer may be sent as text."
 )
+_REPEAT: Final = "Repeat the request; a command with the same Idempotency-Key."
+_POSITION: Final = {
+    "Sequencer-Position": {"description": "Its position in the log.", "schema": {"type": "string"}},
+}
+_FIRST_ANSWER: Final = {
+    "answer_status": {"type": "integer", "description": "With key_reused, the status of that key's answer."},
+    "answer": {"type": "object", "description": "With key_reused, that key's answer, if it has one."},
+}
+_FORMATS: Final = {"integer": "int64", "number": "double"}
+"""Without them, generated clients take 32 bits."""
 _TEXT: Final = {"type": "string"}
+_OPEN: Final = {"additionalProperties": True}
+"""Without it, a generated Java client fails at an answer with a new field."""
 
 
 def document(name: str, routes: Sequence[Route], *, integers_as_text: bool) -> dict[str, Any]:
@@ -52,18 +67,16 @@ def document(name: str, routes: Sequence[Route], *, integers_as_text: bool) -> d
     paths: dict[str, dict[str, Any]] = {}
     taken: list[str] = []
     for route in routes:
-        word = route.path if route.inputs is None else route.inputs.message.__name__
+        word = route.path if route.inputs is None else route.inputs.fields.message.__name__
         word = re.sub(r"\W+(\w?)", lambda found: found[1].upper(), word) or "events"
         taken.append(word := word[0].lower() + word[1:])
         operation = {"operationId": word + (str(taken.count(word)) if taken.count(word) > 1 else "")}
         paths.setdefault(route.path, {})[route.method.lower()] = operation | _operation(route, schemas)
-    components = schemas.components
-    if integers_as_text:
-        paths, components = _as_text(paths), _as_text(components)
+    paths, components = (_with_numbers(one, integers_as_text) for one in (paths, schemas.components))
     problem = {
         "title": _TEXT,
         "status": {"type": "integer"},
-        "code": _TEXT | {"enum": [*STATUSES]},
+        "code": _TEXT | {"description": f"One of {', '.join(STATUSES)}."},
         "detail": _TEXT,
     }
     return {
@@ -73,7 +86,10 @@ def document(name: str, routes: Sequence[Route], *, integers_as_text: bool) -> d
         "paths": paths,
         "components": {
             "schemas": components
-            | {_PROBLEM: {"type": "object", "properties": problem, "required": [*problem]}},
+            | {
+                _PROBLEM: {"type": "object", "properties": problem | _FIRST_ANSWER, "required": [*problem]}
+                | _OPEN
+            },
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "bearerFormat": "JWT"}},
         },
     }
@@ -85,7 +101,9 @@ class _Schemas:
     def __init__(self, routes: Sequence[Route]) -> None:
         types: list[Any] = []
         for route in routes:
-            fields = [] if route.inputs is None else [*route.inputs.in_path, *route.inputs.others]
+            fields = (
+                [] if route.inputs is None else [*route.inputs.fields.in_path, *route.inputs.fields.others]
+            )
             for answer in route.answers:
                 if answer.__struct_config__.array_like:
                     fields += msgspec.structs.fields(answer)
@@ -94,6 +112,15 @@ class _Schemas:
             types += [one.type for one in fields]
         found, self.components = msgspec.json.schema_components(types, ref_template=_PLACE)
         self._found = list(zip(types, found, strict=True))
+        answers = [self.of_answers([one]) for route in routes for one in route.answers]
+        for schema in answers:
+            for name in re.findall(r'"#/components/schemas/([^"]+)"', msgspec.json.encode(schema).decode()):
+                if (
+                    "properties" in (inner := self.components[name])
+                    and inner.get("additionalProperties") is not True
+                ):
+                    answers.append(inner)
+                    inner |= _OPEN
 
     def of(self, kind: object) -> dict[str, Any]:
         """Return the schema of a type."""
@@ -112,7 +139,9 @@ class _Schemas:
     def of_answers(self, classes: Sequence[type[Struct]]) -> dict[str, Any]:
         """Return the schema of any of some messages."""
         found = [
-            self.of_fields(msgspec.structs.fields(one)) if one.__struct_config__.array_like else self.of(one)
+            self.of_fields(msgspec.structs.fields(one)) | _OPEN
+            if one.__struct_config__.array_like
+            else self.of(one)
             for one in classes
         ]
         return found[0] if len(found) == 1 else {"anyOf": found}
@@ -121,7 +150,7 @@ class _Schemas:
 def _operation(route: Route, schemas: _Schemas) -> dict[str, Any]:
     role = f" It needs the role {route.settings.role}." if route.settings.role else ""
     responses: dict[int, dict[str, Any]] = {}
-    if (inputs := route.inputs) is None:
+    if route.inputs is None:
         names = [one.__name__ for one in route.answers]
         found: dict[str, Any] = {"summary": ", ".join(names), "x-events": names}
         found["description"] = (
@@ -131,6 +160,7 @@ def _operation(route: Route, schemas: _Schemas) -> dict[str, Any]:
         parameters = [_parameter("Last-Event-ID", "header", position), _parameter("after", "query", position)]
         responses[200] = {"description": "The stream.", "content": {"text/event-stream": {}}}
     else:
+        inputs = route.inputs.fields
         found = {"summary": inputs.message.__name__, "description": (_text_of(inputs.message) + role).strip()}
         parameters = [
             _parameter(one.encode_name, "path", schemas.of(one.type), True) for one in inputs.in_path
@@ -139,7 +169,7 @@ def _operation(route: Route, schemas: _Schemas) -> dict[str, Any]:
             parameters.append(
                 _parameter("Idempotency-Key", "header", _TEXT | {"pattern": f"^{KEY_PATTERN}$"}, True)
             )
-        if not inputs.has_body:
+        if not route.inputs.has_body:
             parameters += [
                 _parameter(one.encode_name, "query", schemas.of(one.type), one.required)
                 for one in inputs.others
@@ -151,18 +181,32 @@ def _operation(route: Route, schemas: _Schemas) -> dict[str, Any]:
             classes = [one for one, its in route.answers.items() if its == status]
             responses[status] = {
                 "description": " or ".join(one.__name__ for one in classes),
+                "headers": _POSITION,
                 "content": {"application/json": {"schema": schemas.of_answers(classes)}},
             }
         if not route.answers:
-            responses[STATUS_WITHOUT_ANSWER] = {"description": "The command is in the log."}
+            responses[STATUS_WITHOUT_ANSWER] = {
+                "description": "The command is in the log.",
+                "headers": _POSITION,
+            }
     for status in {STATUSES[code] for code in _CODES[route.kind]}:
-        text = HTTPStatus(status).phrase + ". Repeat the request." * (status in REPEATED)
+        text = f"{HTTPStatus(status).phrase}. {_meaning(status)}"
         response = responses.setdefault(status, {"description": text, "content": {}})
         response["content"][CONTENT_TYPE] = {"schema": {"$ref": _PLACE.format(name=_PROBLEM)}}
     return found | {
         "parameters": parameters,
-        "responses": {str(one): responses[one] for one in sorted(responses)},
+        "responses": {str(one): responses[one] for one in sorted(responses)}
+        | {"5XX": {"description": f"The result is unknown, also if a proxy has answered. {_REPEAT}"}},
     }
+
+
+def _meaning(status: int) -> str:
+    if status == STATUSES["not_handled"]:
+        return f"With the code not_handled, the service has failed, and nothing has changed. Otherwise: {_REPEAT}"
+    if status == STATUSES["key_reused"]:
+        return "A request with this key has run, with another body or path."
+    is_repeated = status in (*REPEATED, HTTPStatus.REQUEST_TIMEOUT)
+    return _REPEAT if is_repeated else "This attempt has not run; an earlier one may have."
 
 
 def _parameter(name: str, place: str, schema: dict[str, Any], is_required: bool = False) -> dict[str, Any]:
@@ -173,16 +217,18 @@ def _text_of(message: type[Struct]) -> str:
     return inspect.cleandoc(vars(message).get("__doc__") or "")
 
 
-def _as_text(part: Any) -> Any:  # noqa: ANN401  # any part of a document
-    """Replace each integer in schemas by its text."""
+def _with_numbers(part: Any, as_text: bool) -> Any:  # noqa: ANN401  # any part of a document
+    """Give each number in schemas its size, or replace each integer by its text."""
     if isinstance(part, list):
-        return [_as_text(one) for one in part]
+        return [_with_numbers(one, as_text) for one in part]
     if not isinstance(part, dict):
         return part
-    found = {key: _as_text(one) for key, one in part.items()}
-    if found.get("type") == "integer":
+    found = {key: _with_numbers(one, as_text) for key, one in part.items()}
+    if found.get("type") == "integer" and as_text:
         kept = {key: found[key] for key in ("title", "description") if key in found}
         return kept | _TEXT | {"pattern": "^-?(0|[1-9][0-9]*)$"}
-    if isinstance(values := found.get("enum"), list):
+    if isinstance(kind := found.get("type"), str) and kind in _FORMATS:
+        found.setdefault("format", _FORMATS[kind])
+    if isinstance(values := found.get("enum"), list) and as_text:
         found["enum"] = [str(one) if type(one) is int else one for one in values]
     return found

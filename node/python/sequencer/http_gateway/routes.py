@@ -1,7 +1,7 @@
 """Finds the classes and the service of each route in the code of a project, and refuses a route that is not safe.
 
 Invariants:
-1. Each route says who may use it, and no caller can write a `Request` or the field of the owner.
+1. Each route says who may use it, and no caller can write a `Request`, or another's account as the owner.
 2. A command has a key and a handler with `once`, unless its route says that repeats are harmless.
 3. `may_halt` names each service that handles a command, and that an exception would halt there.
 """
@@ -10,16 +10,21 @@ import re
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Literal
 
 from msgspec import Struct, inspect
+from msgspec.structs import replace
 
 from sequencer._project import HttpEntry, Project, read_types
 from sequencer.catalogue.declaring import edge_part, service_part
-from sequencer.catalogue.values import Part, Use
+from sequencer.catalogue.forms import Served
+from sequencer.catalogue.values import Entry, Part, Use
 from sequencer.hosting.loading import load_class, load_module
+from sequencer.http_gateway.fields import UnfitError, plain
+from sequencer.http_gateway.json_forms import answer_form, request_form
 from sequencer.http_gateway.settings import HttpSettings, RouteSettings
-from sequencer.http_gateway.values import Inputs, UnfitError, plain
+from sequencer.http_gateway.values import Inputs
 from sequencer.reader import Reader
 from sequencer.reader.calls import results_of
 from sequencer.reader.dispatch import handlers_of
@@ -55,6 +60,12 @@ class Route:
     answers: Mapping[type[Struct], int]
     inputs: Inputs | None = None
     service: str = ""
+    integers_as_text: bool = False
+
+    @property
+    def shape(self) -> str:
+        """Method and path without the names of the parameters."""
+        return re.sub(r"\{\w+\}", "{}", self.name)
 
     @property
     def has_key(self) -> bool:
@@ -71,8 +82,8 @@ def load_routes(project: Project, entry: HttpEntry, settings: HttpSettings) -> l
     code, routes, shapes = _Code(project), [], dict[str, str]()
     for name, table in settings.routes.items():
         try:
-            routes.append(route := _route(name, table, code))
-            if shapes.setdefault(re.sub(r"\{\w+\}", "{}", name), name) != name:
+            routes.append(route := _route(name, table, settings, code))
+            if shapes.setdefault(route.shape, name) != name:
                 raise UnfitError("another route has the same method and path. Remove one of them")
             if settings.docs and route.path in (DOCUMENT_PATH, PAGE_PATH):
                 raise UnfitError("the gateway needs this path. Choose another one, or set docs = false")
@@ -87,7 +98,27 @@ def load_routes(project: Project, entry: HttpEntry, settings: HttpSettings) -> l
 def gateway_part(name: str, routes: Sequence[Route]) -> Part:
     """Return the declaration of a gateway, for the contract of releases."""
     reads = [one for route in routes for one in route.answers]
-    return edge_part("gateway", name, None, reads, [one.inputs.message for one in routes if one.inputs])
+    part = edge_part("gateway", name, None, reads, [one.inputs.message for one in routes if one.inputs])
+    return replace(part, entries=tuple(_with_json(one, routes) for one in part.entries))
+
+
+def _with_json(entry: Entry, routes: Sequence[Route]) -> Entry:
+    def is_own(message: type[Struct]) -> bool:
+        return schema_of(message, "")[:2] == (entry.schema, entry.version)
+
+    found: list[Served] = []
+    for route in sorted(routes, key=lambda one: one.shape):
+        if route.inputs is not None and is_own(route.inputs.message):
+            found += (Served((route.shape,), request_form(it), it.number) for it in route.inputs.versions)
+        for answer in filter(is_own, route.answers):
+            place = f"{route.shape} {answer.__name__ if route.kind == 'events' else route.answers[answer]}"
+            found.append(Served((place,), answer_form(answer, integers_as_text=route.integers_as_text)))
+    # The catalogue has little room, so routes share their equal forms.
+    shared: dict[tuple[int, str], Served] = {}
+    for one in found:
+        known = shared.get(key := (one.version, one.form.to_text()))
+        shared[key] = one if known is None else replace(one, routes=known.routes + one.routes)
+    return replace(entry, form=replace(entry.form, served=tuple(shared.values())))
 
 
 def commands_of(routes: Sequence[Route]) -> dict[int, str]:
@@ -106,7 +137,7 @@ def _check_consent(halting: Sequence[str], consent: Sequence[str]) -> None:
         )
 
 
-def _route(name: str, table: RouteSettings, code: _Code) -> Route:
+def _route(name: str, table: RouteSettings, settings: HttpSettings, code: _Code) -> Route:
     if (found := _NAME.fullmatch(name)) is None:
         raise UnfitError('name it by a method and a path, as in "GET /accounts/{account}"')
     method, path = found.groups()
@@ -128,15 +159,29 @@ def _route(name: str, table: RouteSettings, code: _Code) -> Route:
     if table.repeats and kind != "command":
         raise UnfitError("only a command takes repeats. Remove it")
     answers = {code.message(one): status for one, status in table.answers.items()}
+    route = partial(
+        Route,
+        name=name,
+        method=method,
+        path=path,
+        kind=kind,
+        settings=table,
+        integers_as_text=settings.integers == "text",
+    )
     if kind == "events":
         if answers or parameters or table.service:
             raise UnfitError("events take no answers, no service, and no parameter in the path")
         answers = dict.fromkeys(map(code.message, table.events), 200)
         for event in answers if table.owner else ():
             _check_owner(event, table.owner)
-        return Route(name=name, method=method, path=path, kind=kind, settings=table, answers=answers)
+        return route(answers=answers)
     inputs = Inputs(
-        code.message(table.command or table.query), parameters, table.owner, has_body=method != "GET"
+        named := code.message(table.command or table.query),
+        parameters,
+        table.owner,
+        has_body=method != "GET",
+        chooses_owner=bool(settings.tokens and settings.tokens.accounts),
+        newest=code.newest(named),
     )
     service = code.service_of(inputs, table)
     if bool(answers) == bool(table.repeats):
@@ -148,16 +193,7 @@ def _route(name: str, table: RouteSettings, code: _Code) -> Route:
         )
     if wrong := [one for one in answers.values() if one in (204, 205, 429) or 300 <= one < 400]:
         raise UnfitError(f"the status {wrong[0]} cannot carry an answer. Choose another one")
-    return Route(
-        name=name,
-        method=method,
-        path=path,
-        kind=kind,
-        settings=table,
-        answers=answers,
-        inputs=inputs,
-        service=service,
-    )
+    return route(answers=answers, inputs=inputs, service=service)
 
 
 def _check_owner(event: type[Struct], owner: str) -> None:
@@ -197,6 +233,19 @@ class _Code:
                 f"the project has {len(found) or 'no'} messages named {name}. Write module:Class"
             )
         return found[0]
+
+    def newest(self, message: type[Struct]) -> type[Struct]:
+        """Return the class to which a service upcasts a message; or the message's own."""
+        specs = [one._spec for own in self._machines.values() for one in own]
+        read = [one for spec in specs for one in (*spec.handlers, *spec.answers) if is_message(one)]
+        schema_id, version, _ = schema_of(message, "")
+        newer = (
+            one
+            for one in read
+            if (its := schema_of(one, "")).schema_id == schema_id
+            and its.upcasters.get(version, [None])[0] is message
+        )
+        return message if message in read else next(newer, message)
 
     def service_of(self, inputs: Inputs, table: RouteSettings) -> str:
         """Return the service that answers a route."""

@@ -88,9 +88,9 @@ def read_settings(
     assert isinstance(settings, HttpSettings)  # noqa: S101  # it is the type that was asked for
     # A missing variable has left a gap in its text.
     for origin in () if may_lack_variables and "${" in str(table.get("origins")) else settings.origins:
-        if not _ORIGIN.fullmatch(origin) or _DEFAULT_PORT.fullmatch(origin):
+        if origin != "*" and (not _ORIGIN.fullmatch(origin) or _DEFAULT_PORT.fullmatch(origin)):
             raise entry.error(
                 f'no browser sends the origin "{origin}". List each site as in "https://app.example.com" or '
-                '"http://localhost:5173": in lower-case ASCII, without a wildcard, a last slash or a default port.'
+                '"http://localhost:5173": in lower-case ASCII, with no wildcard, last slash or default port.'
             )
     return settings

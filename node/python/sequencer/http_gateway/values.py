@@ -1,273 +1,211 @@
 """Makes a message from the JSON, the path and the query string of a request, and JSON from an answer.
 
-Invariant: a message gets only values that its class declares, and that are safe to compute with: integers of 64 bits,
-finite floats, decimals that a service accepts, times with a zone, and text without the character 0, which PostgreSQL
-refuses.
+A route takes each version of its message that has an upcaster: the newest one that fits the request. The gateway
+converts it, so an upcaster that fails costs only that request.
+
+Invariant: in whichever version a request comes, the field that the route calls `owner` is an account of its caller,
+and the `Request` is that of the gateway.
 """
 
-import dataclasses
-import math
-import re
-from collections.abc import Mapping, Sequence
+import codecs
+import contextlib
+from collections.abc import Callable, Collection, Mapping, Sequence
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
-from msgspec import Struct, inspect
+from msgspec import Struct
 
-from sequencer._decimals import describe_unfit_amount
+from sequencer._decimals import exact_decimals
+from sequencer._text._json_texts import parse_json
+from sequencer.errors import RejectedError
+from sequencer.http_gateway.fields import SAFE_INTEGER_MAX, Fields, UnfitError, check_value, plain
 from sequencer.http_gateway.refusals import Refusal, invalid
-from sequencer.state_machine.message_check import check_nothing_ignored
+from sequencer.state_machine.message_check import encode_checked
+from sequencer.state_machine.messages import is_message, schema_of
 from sequencer.state_machine.requests import Request, request_field
-from sequencer.state_machine.time_zones import check_zones, types_in
 
-_INTEGER: Final = re.compile(r"-?(0|[1-9][0-9]{0,19})")
-_NUMBER: Final = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?([eE][-+]?[0-9]{1,3})?")
 _DECODE: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 _ENCODE: Final = msgspec.json.Encoder().encode
-_TEXTS: Final = (
-    *(inspect.StrType, inspect.BytesType, inspect.DecimalType, inspect.UUIDType, inspect.DateTimeType),
-    *(inspect.DateType, inspect.TimeType, inspect.TimeDeltaType),
-)
-_SCALARS: Final = (
-    *_TEXTS,
-    *(
-        inspect.IntType,
-        inspect.FloatType,
-        inspect.BoolType,
-        inspect.EnumType,
-        inspect.LiteralType,
-        inspect.NoneType,
-    ),
-)
-_WITHOUT_JSON: Final = (inspect.CustomType, inspect.ExtType, inspect.RawType)
+_DIGITS_AS_ZEROS: Final = bytes.maketrans(b"123456789", b"0" * 9)
+_LONG_NUMBER: Final = b"0" * len(str(SAFE_INTEGER_MAX))
 
 
-class UnfitError(Exception):
-    """A route cannot be served; the text is a clause with the reason, and the next step."""
+class Version(NamedTuple):
+    """One version of a message on a route.
+
+    Attributes:
+        upcast: Converts it to the newest class; None for that class.
+        in_path: Its own name for each parameter of the path.
+        kept: For the owner and each renamed parameter, the attribute in this class and in the newest one.
+    """
+
+    number: int
+    fields: Fields
+    upcast: Callable[[Any], Struct] | None
+    in_path: Mapping[str, str]
+    kept: Mapping[str, str]
 
 
 class Inputs:
-    """The fields of a command or query, and where each comes from.
+    """The versions of a command or query that one route takes.
+
+    Args:
+        named: The class in the route's table, whose fields `parameters` and `owner` are.
+        newest: The class that the service handles, if `named` is an older version. The route takes only `named` then.
+        chooses_owner: Whether a caller may own several accounts, and so may name one.
 
     Attributes:
-        request: Name of the field that gets the `Request`; empty for none.
-        in_path: The fields that are parameters of the path.
-        others: Those of the body, or without one, of the query string.
+        message: The class that `make` returns.
+        fields: Those of `named`.
+        versions: The newest first.
 
     Raises:
-        UnfitError: A parameter or the owner is no fitting field, or a caller could write a `Request`.
+        UnfitError: As `Fields`.
     """
 
     def __init__(
-        self, message: type[Struct], parameters: Sequence[str], owner: str, *, has_body: bool
+        self,
+        named: type[Struct],
+        parameters: Sequence[str],
+        owner: str,
+        *,
+        has_body: bool,
+        chooses_owner: bool = False,
+        newest: type[Struct] | None = None,
     ) -> None:
-        self.message, self.has_body, self.request, self._owner = (
-            message,
-            has_body,
-            request_field(message),
-            owner,
-        )
-        name, kinds = message.__name__, {one.name: one.type for one in _fields_in(inspect.type_info(message))}
-        if owner and not isinstance(plain(kinds.get(owner)), inspect.StrType):
-            raise UnfitError(f"{name} has no field `{owner}` of the type str, which could get the caller")
-        fields = msgspec.structs.fields(message)
-        self._owner_type = next((one.type for one in fields if one.name == owner), str)
-        given = [one for one in fields if one.name not in (owner, self.request)]
-        self.in_path = [one for one in given if one.encode_name in parameters]
-        self.others = [one for one in given if one.encode_name not in parameters]
-        if len(self.in_path) < len(parameters):
-            known = ", ".join(one.encode_name for one in given) or "none"
-            raise UnfitError(f"each parameter of its path must be another field that callers write: {known}")
-        self._anchored: dict[str, list[str]] = {}
-        """By field: the patterns that end in `$`, which Python alone lets match in front of a last line break."""
-        for one in given:
-            inner = list(types_in(kinds[one.name], set()))
-            patterns = (it.pattern or "" for it in inner if isinstance(it, inspect.StrType))
-            self._anchored[one.name] = [it for it in patterns if it.endswith("$") and not it.endswith("\\$")]
-            if any(getattr(it, "cls", None) is Request for it in inner):
-                raise UnfitError(
-                    f"a caller could forge the Request in `{one.name}`. Keep only one, at the top of {name}"
+        self.message, self.has_body = newest or named, has_body
+        self.fields = Fields(named, parameters, owner, has_body=has_body, chooses_owner=chooses_owner)
+        own = schema_of(named, "").version if is_message(named) else 1
+        upcasters = schema_of(self.message, "").upcasters if is_message(self.message) else {}
+        in_path = {one: one for one in parameters}
+        if named is not self.message:
+            self.versions = [Version(own, self.fields, upcasters[own][1], in_path, {})]
+            return
+        self.versions = [Version(own, self.fields, None, in_path, {})]
+        attributes = {one.encode_name: one.name for one in self.fields.in_path}
+        for number, (old, upcast) in sorted(upcasters.items(), reverse=True):
+            former = _former_names(named, old)
+            encoded = dict(zip(old.__struct_fields__, old.__struct_encode_fields__, strict=True))
+            # `sequencer plan` fails if callers use a version that the route cannot take.
+            with contextlib.suppress(KeyError, UnfitError):
+                in_path = {one: encoded[former[attributes[one]]] for one in parameters}
+                fields = Fields(
+                    old,
+                    [*in_path.values()],
+                    owner and former[owner],
+                    has_body=has_body,
+                    chooses_owner=chooses_owner,
                 )
-            if any(isinstance(it, _WITHOUT_JSON) for it in inner):
-                raise UnfitError(f"JSON cannot express the type of `{one.name}`")
-            is_scalar = all(isinstance(it, _SCALARS) for it in _members(kinds[one.name]))
-            if not is_scalar and (one in self.in_path or not has_body):
-                raise UnfitError(f"`{one.name}` does not fit into a URL. Use POST, and leave it to the body")
-        self._given = msgspec.defstruct(
-            name, [(one.name, one.type, _default(one)) for one in given], kw_only=True
-        )
-        self._kinds = {one.encode_name: kinds[one.name] for one in given}
+                guessed = [one for one in attributes.values() if former[one] != one]
+                kept = {former[one]: one for one in (owner, *guessed) if one}
+                self.versions.append(Version(number, fields, upcast, in_path, kept))
 
-    def make(self, given: Mapping[str, Any], in_url: Mapping[str, str], request: Request) -> Struct:
-        """Return the message for the fields of a body and of a URL.
+    def make(
+        self,
+        given: Mapping[str, Any],
+        in_url: Mapping[str, str],
+        request: Request,
+        accounts: Collection[str],
+    ) -> Struct:
+        """Return the message for the fields of a body and of a URL, from a caller that owns these accounts.
 
         Raises:
             Refusal: They do not make a valid one.
         """
-        if in_url:
-            if twice := given.keys() & in_url.keys():
-                raise invalid(f"The field `{min(twice)}` belongs in the path alone.")
-            given = {**given, **{key: _from_url(text, self._kinds.get(key)) for key, text in in_url.items()}}
-        try:
+        refusals: list[tuple[int, Refusal]] = []
+        for _, fields, upcast, in_path, kept in self.versions:
+            own = in_url
             try:
-                found = msgspec.convert(given, self._given, str_keys=True)
-            except msgspec.ValidationError:
-                given = {key: _with_integers(value, self._kinds.get(key)) for key, value in given.items()}
-                found = msgspec.convert(given, self._given, str_keys=True)
-            check_nothing_ignored(given, found)
-            values = msgspec.structs.asdict(found)
-            for name, value in values.items():
-                _check_value(value, name, self._anchored[name])
-            if self.request:
-                values[self.request] = request
-            if self._owner:
-                values[self._owner] = self._as_owner(request.caller)
-            check_zones(command := self.message(**values))
-        except (ValueError, TypeError, ArithmeticError) as error:
-            raise invalid(f"{str(error).rstrip('.')}.") from error
-        return command
+                if upcast is None:
+                    return fields.make(given, own, request, accounts)
+                if len(own := {in_path.get(key, key): text for key, text in in_url.items()}) == len(in_url):
+                    return self._converted(fields.make(given, own, request, accounts), upcast, kept, request)
+            except Refusal as refusal:
+                refusals.append((fields.misfits({*given, *own}), refusal))
+        # The version with the most fitting names is the one that the caller has meant.
+        raise min(refusals, key=lambda one: one[0])[1]
 
-    def _as_owner(self, caller: str) -> str:
+    def _converted(
+        self, old: Struct, upcast: Callable[[Any], Struct], kept: Mapping[str, str], request: Request
+    ) -> Struct:
         try:
-            return caller if self._owner_type is str else str(msgspec.convert(caller, self._owner_type))
-        except msgspec.ValidationError:
-            raise Refusal(
-                "forbidden", f"The subject of this token is no valid value of `{self._owner}`."
-            ) from None
+            with exact_decimals():
+                found = upcast(old)
+            if name := request_field(self.message):
+                found = msgspec.structs.replace(found, **{name: request})
+            encode_checked(found)
+            check_value(found, self.message.__name__)
+            is_kept = all(getattr(old, former) == getattr(found, name) for former, name in kept.items())
+        except Exception as error:  # an upcaster may raise anything
+            why = error.__cause__ if isinstance(error, RejectedError) else type(error).__name__
+            raise invalid(f"These values of an older version cannot be converted: {why}.") from error
+        if not is_kept or type(found) is not self.message:
+            raise invalid("This route cannot take this older version. Send the fields of the newest one.")
+        return found
+
+
+def _former_names(new: type[Struct], old: type[Struct]) -> dict[str, str]:
+    """Return for the attributes of a class those of an older one. Renamed ones are matched by type and order.
+
+    That is a guess, so whoever relies on it must compare the values.
+    """
+    now, before = ({one.name: _bare(one.type) for one in msgspec.structs.fields(it)} for it in (new, old))
+    found = {name: name for name in now if name in before}
+    for kind in now.values():
+        added, removed = (
+            [name for name, its in own.items() if its == kind and name not in other]
+            for own, other in ((now, before), (before, now))
+        )
+        if len(added) == len(removed):
+            found.update(zip(added, removed, strict=True))
+    return found
+
+
+def _bare(annotation: object) -> type:
+    return type(plain(msgspec.inspect.type_info(annotation)))
 
 
 def read_json(body: bytes, depth_max: int) -> dict[str, Any]:
     """Return the object in a body, with exact numbers. An empty body has no fields.
 
     Raises:
-        Refusal: It is no JSON object, or too deep.
+        Refusal: It is no JSON object, is too deep, or has a field twice.
     """
     try:
-        found = _DECODE(body) if body else {}
-        if body.count(b"[") + body.count(b"{") > depth_max and _is_deeper(found, depth_max):
-            raise RecursionError
-    except RecursionError:
-        raise invalid(f"The body is nested more than {depth_max} levels deep.") from None
+        try:
+            found = _DECODE(body.removeprefix(codecs.BOM_UTF8)) if body else {}
+        except ValueError, RecursionError:
+            # Its errors say more.
+            parse_json(body, depth_max)
+            raise
+        if type(found) is not dict:
+            raise invalid("The body must be a JSON object.")
+        # `msgspec` keeps the last of two equal fields. A body with one colon for each field has no such pair.
+        if body.count(b":") != len(found) or body.count(b"[") + 2 > depth_max:
+            parse_json(body, depth_max)
     except (ValueError, ArithmeticError) as error:
-        raise invalid(f"The body is not valid: {error}.") from error
-    if not isinstance(found, dict):
-        raise invalid("The body must be a JSON object.")
+        raise invalid(f"The body is refused: {str(error).rstrip('.')}.") from error
     return found
 
 
 def write_json(message: Struct, *, integers_as_text: bool) -> bytes:
-    """Return a message as a JSON object, also if its class is encoded as an array."""
+    """Return a message as a JSON object, also if its class is encoded as an array.
+
+    An integer that JavaScript would round is always text.
+    """
     value: object = message
     if message.__struct_config__.array_like:
         pairs = zip(message.__struct_encode_fields__, msgspec.structs.astuple(message), strict=True)
         value = {name: one for name, one in pairs if one is not msgspec.UNSET}
-    return _ENCODE(_with_texts(msgspec.to_builtins(value)) if integers_as_text else value)
+    if not integers_as_text and _LONG_NUMBER not in (text := _ENCODE(value)).translate(_DIGITS_AS_ZEROS):
+        return text
+    return _ENCODE(_with_texts(msgspec.to_builtins(value), -1 if integers_as_text else SAFE_INTEGER_MAX))
 
 
-def plain(kind: inspect.Type | None) -> inspect.Type | None:
-    """Return a type without its description."""
-    return plain(kind.type) if isinstance(kind, inspect.Metadata) else kind
-
-
-def _default(field: msgspec.structs.FieldInfo) -> Any:  # noqa: ANN401  # as `msgspec.field`
-    if field.default_factory is not msgspec.NODEFAULT:
-        return msgspec.field(name=field.encode_name, default_factory=field.default_factory)
-    return msgspec.field(name=field.encode_name, default=field.default)
-
-
-def _fields_in(kind: object) -> tuple[inspect.Field, ...]:
-    return getattr(kind, "fields", ())
-
-
-def _members(kind: inspect.Type | None) -> list[inspect.Type | None]:
-    found = plain(kind)
-    return list(map(plain, found.types)) if isinstance(found, inspect.UnionType) else [found]
-
-
-def _takes(member: inspect.Type | None, cls: type) -> bool:
-    """Return whether a literal or an enum has a value of a class."""
-    values = [one.value for one in member.cls] if isinstance(member, inspect.EnumType) else []
-    return cls in map(type, member.values if isinstance(member, inspect.LiteralType) else values)
-
-
-def _from_url(text: str, kind: inspect.Type | None) -> object:
-    members = _members(kind)
-    if text in ("true", "false") and any(isinstance(one, inspect.BoolType) for one in members):
-        return text == "true"
-    if _NUMBER.fullmatch(text) and any(isinstance(one, inspect.FloatType) for one in members):
-        return float(text)
-    return _with_integers(text, kind)
-
-
-def _with_integers(value: object, kind: inspect.Type | None) -> object:
-    """Replace the texts that stand for integers, which JavaScript cannot hold exactly from 2**53 on."""
-    members = _members(kind)
-    if isinstance(value, str):
-        takes_text = any(isinstance(one, _TEXTS) or _takes(one, str) for one in members)
-        takes_int = any(isinstance(one, inspect.IntType) or _takes(one, int) for one in members)
-        return int(value) if takes_int and not takes_text and _INTEGER.fullmatch(value) else value
-    for one in members:
-        fields, tag = _fields_in(one), getattr(one, "tag", None)
-        if isinstance(value, list) and isinstance(one, inspect.CollectionType):
-            return [_with_integers(item, one.item_type) for item in value]
-        if isinstance(value, dict) and isinstance(one, inspect.DictType | inspect.FrozenDictType):
-            return {key: _with_integers(item, one.value_type) for key, item in value.items()}
-        if isinstance(value, list) and (tag is None or value[:1] == [tag]):
-            places = [*[None] * (tag is not None), *getattr(one, "item_types", (it.type for it in fields))]
-            if places:
-                return [*map(_with_integers, value, places, strict=False), *value[len(places) :]]
-        if (
-            isinstance(value, dict)
-            and fields
-            and (tag is None or value.get(getattr(one, "tag_field", "")) == tag)
-        ):
-            kinds = {field.encode_name: field.type for field in fields}
-            return {key: _with_integers(item, kinds.get(key)) for key, item in value.items()}
-    return value
-
-
-def _with_texts(value: object) -> object:
-    if isinstance(value, dict):
-        return {key: _with_texts(one) for key, one in value.items()}
+def _with_texts(value: object, number_max: int) -> object:
+    if isinstance(value, dict | frozendict):
+        return {key: _with_texts(one, number_max) for key, one in value.items()}
     if isinstance(value, list | tuple):
-        return list(map(_with_texts, value))
-    return str(value) if type(value) is int else value
-
-
-def _is_deeper(value: object, levels: int) -> bool:
-    if not isinstance(value, dict | list):
-        return False
-    return not levels or any(
-        _is_deeper(one, levels - 1) for one in (value.values() if isinstance(value, dict) else value)
-    )
-
-
-def _check_value(value: object, name: str, anchored: Sequence[str]) -> None:
-    inner: Any = ()
-    if isinstance(value, str):
-        if "\0" in value:
-            raise ValueError(f"`{name}` must not contain the character 0")
-        if value.endswith("\n") and any(
-            re.search(it, value) and not re.search(rf"{it}\Z", value) for it in anchored
-        ):
-            raise ValueError(f"`{name}` must not end with a line break")
-    elif isinstance(value, int):
-        if not -(2**63) <= value < 2**63:
-            raise ValueError(f"`{name}` has an integer beyond 64 bits")
-    elif isinstance(value, float):
-        if not math.isfinite(value):
-            raise ValueError(f"`{name}` must be finite")
-    elif isinstance(value, Decimal):
-        if why := describe_unfit_amount(value, f"`{name}`"):
-            raise ValueError(why)
-    elif isinstance(value, Struct):
-        inner = msgspec.structs.astuple(value)
-    elif isinstance(value, dict | frozendict):
-        inner = (*value, *value.values())
-    elif isinstance(value, list | tuple):
-        inner = value
-    elif dataclasses.is_dataclass(value):
-        inner = [getattr(value, field.name) for field in dataclasses.fields(value)]
-    for one in inner:
-        _check_value(one, name, anchored)
+        return [_with_texts(one, number_max) for one in value]
+    return str(value) if type(value) is int and abs(value) > number_max else value

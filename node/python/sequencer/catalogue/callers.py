@@ -1,0 +1,119 @@
+"""Compares the JSON on the routes of an HTTP gateway with that of its deployed code.
+
+Invariant: if nothing is found, each deployed route remains with its statuses and events. It takes each request that it
+takes today, and callers find in each answer or event all that they find today.
+
+No check can see that a value has got another meaning. So a new version of a request must differ in its names.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.forms import Form, Served
+from sequencer.catalogue.values import READS, WRITES, Part
+
+
+class Break(NamedTuple):
+    """A change that callers would notice. `schema` is that of the deployed message."""
+
+    schema: int
+    field: str
+    text: str
+    advice: str
+
+
+def broken_json(part: Part, before: Part) -> Iterator[Break]:
+    """Yield the changes of a gateway that break its callers."""
+    deployed, routes = _by_route(before), _by_route(part)
+    for route, olds in deployed.items():
+        (schema, first), news = olds[0], routes.get(route)
+        if news is None:
+            # The loss of a whole route is reported once.
+            if (whole := route.rpartition(" ")[0]) not in deployed or whole in routes:
+                yield Break(
+                    schema, "", f"{part} would no longer serve `{route}`", "Keep it beside the new one."
+                )
+        elif first.version:
+            for schema, old in olds:
+                yield from _requests(route, schema, old, news, {one.version for _, one in olds})
+        else:
+            for its, new in news:
+                yield from _answers(route, its, new, olds)
+
+
+def is_unknown_json(part: Part, before: Part) -> bool:
+    """Return whether the messages of an HTTP gateway change, and its deployed code has not declared its routes."""
+    old, new = ([(one.schema, one.form.bare) for one in it.current(READS | WRITES)] for it in (before, part))
+    return bool(_by_route(part)) and not _by_route(before) and any(one not in new for one in old)
+
+
+def _by_route(part: Part) -> dict[str, list[tuple[int, Served]]]:
+    found: dict[str, list[tuple[int, Served]]] = {}
+    for entry in part.current(READS | WRITES):
+        for served in entry.form.served:
+            for route in served.routes:
+                found.setdefault(route, []).append((entry.schema, served))
+    return found
+
+
+def _requests(
+    route: str, schema: int, old: Served, news: list[tuple[int, Served]], known: set[int]
+) -> Iterator[Break]:
+    news = sorted(news, key=lambda one: (one[1].version != old.version, -one[1].version))
+    if all(differences(old.form, new.form) for _, new in news):
+        for one in differences(old.form, news[0][1].form):
+            yield Break(
+                schema,
+                one.field,
+                f"`{route}` would not take the requests of today's callers: `{one.field}` {one.text}",
+                f"Keep version {old.version} unchanged, with an upcaster. If the route cannot match its owner or "
+                "parameters, name its class in the route, and give the new version another path.",
+            )
+        return
+    for its, new in news:
+        if (
+            its == schema
+            and new.version > old.version
+            and new.version not in known
+            and _is_alike(old.form, new.form)
+        ):
+            yield Break(
+                schema,
+                "",
+                f"`{route}` would take a request of version {old.version} for version {new.version}, which has the "
+                "same names, and so would not upcast it",
+                "If a value gets another meaning, rename its field, or give the new version another path.",
+            )
+
+
+def _is_alike(old: Form, new: Form) -> bool:
+    """Return whether no name at any depth shows that a request has the old form."""
+    before, now = (_names(one, one.name, "", ()) for one in (old, new))
+    return before <= now and all(
+        one.name in before for one in new.root.fields if not one.is_optional
+    )
+
+
+def _names(form: Form, record: str, path: str, seen: tuple[str, ...]) -> set[str]:
+    found: set[str] = set()
+    for field in () if record in seen else form.records[record].fields:
+        found.add(path + field.name)
+        shapes = [field.shape]
+        for shape in shapes:
+            shapes += shape.of
+            if shape.kind == "record":
+                found |= _names(form, shape.name, f"{path}{field.name}.", (*seen, record))
+    return found
+
+
+def _answers(route: str, schema: int, new: Served, olds: list[tuple[int, Served]]) -> Iterator[Break]:
+    if all(differences(new.form, old.form) for _, old in olds):
+        its, old = min(olds, key=lambda one: one[0] != schema)
+        for one in differences(new.form, old.form):
+            yield Break(
+                its,
+                one.field,
+                f"today's callers would not read `{route}`: `{one.field}` {one.text}",
+                "Keep each field with its name and type, and add new ones beside them.",
+            )

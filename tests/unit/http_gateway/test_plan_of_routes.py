@@ -1,0 +1,192 @@
+"""`sequencer plan` on an edited project with an HTTP gateway, against the saved catalogue of the deployed code."""
+
+import json
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+from sequencer._project import require_project
+from sequencer.catalogue.forms import read_form
+from sequencer.catalogue.listing import to_listing
+from sequencer.catalogue.values import Catalogue, Owner
+from sequencer.cli.app import run
+from sequencer.local.declarations import project_parts
+from sequencer.types import service_id
+from support.expected import expect
+
+CODE = """
+from datetime import timedelta
+from decimal import Decimal
+from msgspec import Struct
+from sequencer import Request, Requests, StateMachine, handles, message
+from sequencer.state_machine import upcast
+
+@message(schema=1)
+class Order(Struct, frozen=True):
+    request: Request
+    account: str
+    book: str
+    qty: int
+
+@message(schema=2)
+class Filled(Struct, frozen=True):
+    account: str
+    shares: int
+    fee: int = 0
+
+# older
+
+class Books(StateMachine, atomic=True):
+    requests: Requests[Filled]
+    @handles(Order, once=timedelta(days=1))
+    def order(self, order, ctx): ...
+"""
+TABLE = """
+[tool.sequencer.services.books]
+entrypoints = ["books:Books"]
+[tool.sequencer.http.api]
+tokens = { issuer = "i", audience = "a", keys = "keys.json" }
+[tool.sequencer.http.api.routes]
+"POST /books/{book}" = { command = "Order", owner = "account", answers = { Filled = 201 } }
+"GET /fills" = { events = ["Filled"], owner = "account" }
+"""
+ORDER_V1 = """
+@message(schema=1)
+class OrderV1(Struct, frozen=True):
+    request: Request
+    account: str
+    book: str
+    qty: int
+@upcast(Order, from_version=1)
+def order_v1(old: OrderV1) -> Order:
+    return Order(old.request, old.account, old.book, old.qty)
+"""
+FILLED_V1 = """
+class FilledV1(Struct, frozen=True):
+    account: str
+    shares: int
+    fee: int = 0
+@upcast(Filled, from_version=1)
+def filled_v1(old: FilledV1) -> Filled: ...
+"""
+NEW_ORDER = [("schema=1)", "schema=1, version=2)"), ("# older", ORDER_V1)]
+NEW_FILLED = [("schema=2)", "schema=2, version=2)"), ("# older", FILLED_V1)]
+QUANTITY = ("qty: int", "quantity: int")
+PINNED = [
+    ('command = "Order"', 'command = "OrderV1"'),
+    (
+        '"GET /fills"',
+        '"POST /v2" = { command = "Order", owner = "account", answers = { Filled = 201 } }\n"GET /fills"',
+    ),
+]
+
+
+@pytest.fixture
+def plan(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+
+    def write(edits):
+        code, table = CODE, TABLE
+        for old, new in edits:
+            assert old in code + table
+            code, table = code.replace(old, new, 1), table.replace(old, new, 1)
+        Path("books.py").write_text(code)
+        Path("pyproject.toml").write_text(table)
+        sys.modules.pop("books", None)
+
+    def plan(edits, *words, deployed=(), logged=lambda form: read_form(form.to_text())):
+        write(deployed)
+        owners = {1: Owner(1 + bool(deployed), None), 2: Owner(1, service_id("books"))}
+        parts = tuple(
+            replace(part, entries=tuple(replace(one, form=logged(one.form)) for one in part.entries))
+            for part in project_parts(require_project(), Catalogue(owners=owners))
+        )
+        catalogue = Catalogue(parts, owners, {service_id("books"): "books"}, 5, (), 64)
+        Path("catalogue.json").write_bytes(msgspec.json.encode(to_listing(catalogue)))
+        write(edits)
+        code = run(["plan", "--against", "catalogue.json", *words, "-o", "json"])
+        printed = capsys.readouterr()
+        assert printed.out, printed.err
+        found = json.loads(printed.out)
+        assert code == (0 if found["ok"] else 1)
+        return found
+
+    yield plan
+    sys.modules.pop("books", None)
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [
+        pytest.param([], id="nothing"),
+        pytest.param([("qty: int", "qty: int\n    note: str = ''")], id="optional field"),
+        pytest.param([("fee: int = 0", "fee: int = 0\n    tax: int = 0")], id="new field of an answer"),
+        pytest.param([QUANTITY, *NEW_ORDER], id="renamed field"),
+        pytest.param(
+            [
+                QUANTITY,
+                ("account: str\n    book:", "payer: str\n    desk:"),
+                ('"account"', '"payer"'),
+                ("{book}", "{desk}"),
+                *NEW_ORDER,
+            ],
+            id="renamed owner and parameter",
+        ),
+        pytest.param([*NEW_ORDER, *PINNED], id="a path for each version"),
+    ],
+)
+def test_a_change_that_callers_cannot_notice_passes(plan, edits):
+    found = plan(edits)
+    assert found["ok"], found
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [
+        pytest.param([("/books/", "/book/")], id="path"),
+        pytest.param([("201", "200")], id="status"),
+        pytest.param([('"GET /fills"', "# ")], id="no events"),
+        pytest.param([("tokens =", 'integers = "text"\ntokens =')], id="integers as text"),
+        pytest.param([('owner = "account", answers', "everybody = true, answers")], id="new required field"),
+        pytest.param(NEW_ORDER, id="new version with the same names"),
+        pytest.param([("shares: int", "total: int"), *NEW_FILLED], id="renamed field of an answer"),
+        pytest.param([("shares: int", "shares: Decimal"), *NEW_FILLED], id="number becomes text"),
+        pytest.param(
+            [("    fee: int = 0\n", ""), *NEW_FILLED], id="answer without a field that has a default"
+        ),
+        pytest.param(
+            [
+                ("class Filled", "class Done"),
+                ("[Filled]", "[Done]"),
+                ("Filled =", "Done ="),
+                ('"Filled"', '"Done"'),
+            ],
+            id="name of an event",
+        ),
+    ],
+)
+def test_a_change_that_breaks_callers_fails_until_it_is_accepted(plan, edits):
+    found = plan(edits)
+    assert not found["ok"]
+    expect("\n".join(one["text"] for one in found["breaks"]))
+    assert plan(edits, *{f"--accept={one['facts']['message']}" for one in found["breaks"]})["ok"]
+
+
+def test_a_route_keeps_the_older_versions_that_it_has_served(plan):
+    deployed = [QUANTITY, *NEW_ORDER]
+    assert plan(deployed, deployed=deployed)["ok"]
+    found = plan([*deployed, PINNED[0]], deployed=deployed)
+    assert {one["facts"]["field"] for one in found["breaks"]} == {"OrderV1.qty", "OrderV1.quantity"}
+
+
+def test_changed_messages_are_unchecked_if_the_catalogue_lacks_the_deployed_routes(plan):
+    def without_routes(form):
+        return replace(form, served=())
+
+    assert plan([], logged=without_routes)["ok"]
+    found = plan([("shares: int", "total: int"), *NEW_FILLED], logged=without_routes)
+    assert [one["facts"]["program"] for one in found["unchecked"]] == ["gateway api"]
