@@ -68,7 +68,8 @@ class Gateway:
 
     def __init__(self, site, *options, **variables):
         self._site, self._options = site, options
-        self.port, self.metrics_port = free_ports(2)
+        free_port, self.metrics_port = free_ports(2)
+        self.port = variables.get("PORT", free_port)
         self._variables = {name: str(value) for name, value in {**variables, "PORT": self.port}.items()}
         self.url, self.log = f"http://127.0.0.1:{self.port}", site.folder / f"gateway-{self.port}.log"
         self.access_log = self.log.with_suffix(".jsonl")

@@ -8,7 +8,11 @@ from support.processes.dev_cluster import WAIT_S
 
 def open_stream(port: int, path: str, token: str) -> socket.socket:
     """Return the connection of a stream whose answer has begun. Nothing of it is read, and it has no chunks."""
-    connection = socket.create_connection(("127.0.0.1", port), WAIT_S)
+    connection = socket.socket()
+    # With the default, 10,000 clients would take 1.3 GB of the memory that the host has for all sockets.
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
+    connection.settimeout(WAIT_S)
+    connection.connect(("127.0.0.1", port))
     connection.sendall(f"GET {path} HTTP/1.0\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
     connection.recv(1, socket.MSG_PEEK)
     return connection
