@@ -9,6 +9,7 @@ import signal
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import islice
 
 import httpx2
@@ -292,8 +293,11 @@ def test_each_limit_refuses_only_its_caller(gateways):
     with (
         sent(tight, "g", "k", "Content-Length: 9\r\n\r\n{") as slow,
         sent(tight, "g", "k", "Content-Length: 9\r\n\r\n") as silent,
+        sent(tight, "", "k", "Content-Length: 9\r\n\r\n") as stranger,
     ):
-        assert slow.recv(12) == silent.recv(12) == b"HTTP/1.1 408"
+        # Each connection ends with its answer.
+        answers = [b"".join(iter(partial(one.recv, 4096), b"")) for one in (slow, silent, stranger)]
+        assert [one.split()[1] for one in answers] == [b"408", b"408", b"401"]
     asking = {"headers": tight.headers("g"), "url": "/accounts/g"}
     with ThreadPoolExecutor(4) as threads:
         wait_for(

@@ -27,7 +27,7 @@ from sequencer.http_gateway.openapi import KEY_PATTERN, document
 from sequencer.http_gateway.rates import Rates
 from sequencer.http_gateway.refusals import NO_STORE, POSITION, KeyReused, Refusal, invalid
 from sequencer.http_gateway.routes import DOCUMENT_PATH, PAGE_PATH, Route
-from sequencer.http_gateway.server import Exchange, Headers
+from sequencer.http_gateway.server import CLOSE, Exchange, Headers
 from sequencer.http_gateway.settings import STATUS_WITHOUT_ANSWER, HttpSettings
 from sequencer.http_gateway.streams import Streams
 from sequencer.http_gateway.tokens import LOOPBACK, Caller, Tokens
@@ -41,7 +41,6 @@ _SORTED: Final = msgspec.json.Encoder(order="sorted").encode
 _REQUESTS_MAX: Final = 4096
 _LIVE_PATH, _READY_PATH = "/healthz", "/readyz"
 _JSON: Final = b"content-type", b"application/json"
-_CLOSE: Final = b"connection", b"close"
 _HEALTHY: Final[tuple[Headers, bytes]] = ((b"content-type", b"text/plain"), NO_STORE), b"ok\n"
 
 
@@ -135,7 +134,7 @@ class Gateway:
             self._access_log.note(exchange.caller, name, exchange.status, code, seconds, position)
 
     def _answer(self, exchange: Exchange, status: int, headers: Headers, body: bytes) -> None:
-        exchange.answer(status, (*headers, _CLOSE) if self._is_draining else headers, body)
+        exchange.answer(status, (*headers, CLOSE) if self._is_draining else headers, body)
 
     def _find(self, exchange: Exchange) -> tuple[_Plan, dict[str, str]] | None:
         """Return the plan of a request and the parameters in its path; or answer one that is for no route."""

@@ -70,8 +70,6 @@ class Refusal(Exception):  # an outcome, not an error
             found.append((b"retry-after", b"%d" % self._wait_s))
         elif self.status == HTTPStatus.UNAUTHORIZED:
             found.append((b"www-authenticate", b"Bearer"))
-        elif self.code in ("body_too_large", "body_too_slow"):
-            found.append((b"connection", b"close"))
         return found
 
 

@@ -38,6 +38,7 @@ _TCP_NOTSENT_LOWAT: Final = 25
 """Its number on Linux; not every build of Python has the name."""
 _SWEEP_S: Final = 0.25
 _QUIET_S: Final = 0.1
+CLOSE: Final = b"connection", b"close"
 
 type Headers = Sequence[tuple[bytes, bytes]]
 type _Message = dict[str, Any]
@@ -109,7 +110,8 @@ class Exchange:
                     if part["more_body"]:
                         part = await self._protocol.receive()
                     elif self._length in (None, len(body)):
-                        return bytes(body)
+                        self.body = bytes(body)
+                        return self.body
                     else:
                         raise invalid("The body is incomplete.")
         except TimeoutError:
@@ -124,6 +126,9 @@ class Exchange:
     def begin(self, status: int, headers: Headers) -> None:
         """Begin an answer, which `write` continues."""
         self.status = status
+        if self.body is None:
+            # The rest of the body may never come, and no timeout would end the connection.
+            headers = (*headers, CLOSE)
         start = {"type": "http.response.start", "status": status, "headers": [*headers, *self.added]}
         self._protocol._send_cb(start, _ignore)
 
