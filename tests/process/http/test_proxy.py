@@ -20,7 +20,7 @@ from support.http.shop import OPENING
 from support.http.site import Gateway, Issuer, write_shop
 from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
 
-UPCASTER = '''
+UPCASTER = """
 @message(schema=101, version=1)
 class TransferV1(Struct, frozen=True):
     request: Request
@@ -36,10 +36,13 @@ def transfer_v1(old: TransferV1) -> Transfer:
     return Transfer(old.request, old.source, old.target, old.cents, old.memo, old.lines)
 
 
-'''
+"""
 RENAMING = {
     "    target: str\n": "    payee: str\n",
-    "transfer.target": "transfer.payee",
+    # The payload of pending timers keeps its class.
+    "book(self, transfer: Transfer,": "book(self, transfer: TransferV1,",
+    'if transfer.memo == "bug":': 'transfer = TransferV1(*astuple(transfer))\n        if transfer.memo == "bug":',
+    "from sequencer import (": "from msgspec.structs import astuple\nfrom sequencer import (",
     "(schema=101)": "(schema=101, version=2)",
     "    on_timer,\n": "    on_timer,\n    upcast,\n",
     "@message(schema=102)": f"{UPCASTER}@message(schema=102)",
@@ -69,7 +72,9 @@ class Caller:
                 answer = self._client.request(method, path, json=body, headers=headers)
             except httpx2.TransportError:
                 return None
-            if answer.status_code in (408, 429) or (answer.is_server_error and "not_handled" not in answer.text):
+            if answer.status_code in (408, 429) or (
+                answer.is_server_error and "not_handled" not in answer.text
+            ):
                 self.repeats[answer.status_code] += 1
                 return None
             return answer
@@ -138,6 +143,8 @@ class Installation(contextlib.ExitStack):
         """Promote version 2, and then replace one gateway after the other."""
         old = self.replicas
         self.start_replicas(folder, 2, "--standby")
+        for number in range(self._count):
+            self.run("wait", "service", "shop", f"--replica={20 + number}", f"--timeout={WAIT_S}")
         self.run("service", "canary", "promote", "shop", "--min-messages=10", f"--timeout={WAIT_S}")
         for replica in old:
             replica.stop()
@@ -149,7 +156,9 @@ class Installation(contextlib.ExitStack):
             self.gateways[-1].ready()
 
 
-@pytest.mark.parametrize("is_long", [False, pytest.param(True, marks=pytest.mark.soak)], ids=["short", "long"])
+@pytest.mark.parametrize(
+    "is_long", [False, pytest.param(True, marks=pytest.mark.soak)], ids=["short", "long"]
+)
 def test_no_transfer_is_doubled_or_lost_behind_nginx(tmp_path, monkeypatch, is_long):
     issuer, ports, stopping, choose = Issuer(), free_ports(4), threading.Event(), random.Random(1).choice
     first, second = (write_shop(tmp_path / one, issuer) for one in ("first", "second"))

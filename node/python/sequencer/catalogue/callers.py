@@ -90,9 +90,7 @@ def _requests(
 def _is_alike(old: Form, new: Form) -> bool:
     """Return whether no name at any depth shows that a request has the old form."""
     before, now = (_names(one, one.name, "", ()) for one in (old, new))
-    return before <= now and all(
-        one.name in before for one in new.root.fields if not one.is_optional
-    )
+    return before <= now and all(one.name in before for one in new.root.fields if not one.is_optional)
 
 
 def _names(form: Form, record: str, path: str, seen: tuple[str, ...]) -> set[str]:

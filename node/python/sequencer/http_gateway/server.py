@@ -58,13 +58,25 @@ class Exchange:
     """
 
     __slots__ = (
-        *("_first", "_length", "_protocol", "added", "began_s", "body", "caller", "headers", "method"),
+        *(
+            "_abort",
+            "_first",
+            "_length",
+            "_protocol",
+            "added",
+            "began_s",
+            "body",
+            "caller",
+            "headers",
+            "method",
+        ),
         *("path", "query_string", "raw_path", "status"),
     )
 
     def __init__(self, protocol: Any, scope: _Message) -> None:  # noqa: ANN401  # granian has no type for it
         self._protocol = protocol
         self._first: _Message | None = None
+        self._abort: Callable[[], None] | None = None
         self.method: str = scope["method"]
         self.path: str = scope["path"]
         self.raw_path: bytes = scope["raw_path"]
@@ -227,7 +239,7 @@ class Server:
                 self._enqueue(exchange)
 
         self._reading[exchange] = True
-        protocol._receive_cb(on_part)
+        exchange._abort = protocol._receive_cb(on_part)
 
     def _enqueue(self, exchange: Exchange) -> None:
         self._queue.append(exchange)
@@ -257,6 +269,9 @@ class Server:
         late_s = time.monotonic() - self._timeout_s
         for exchange in self._reading.copy():
             if exchange.began_s < late_s and self._reading.pop(exchange, False):
+                # While granian waits for a body, it closes no connection.
+                if exchange._abort is not None:
+                    exchange._abort()
                 self._enqueue(exchange)
 
 
