@@ -5,7 +5,7 @@ none is doubled or lost. All processes are real.
 """
 
 import contextlib
-import random
+import secrets
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -160,7 +160,7 @@ class Installation(contextlib.ExitStack):
     "is_long", [False, pytest.param(True, marks=pytest.mark.soak)], ids=["short", "long"]
 )
 def test_no_transfer_is_doubled_or_lost_behind_nginx(tmp_path, monkeypatch, is_long):
-    issuer, ports, stopping, choose = Issuer(), free_ports(4), threading.Event(), random.Random(1).choice
+    issuer, ports, stopping, choose = Issuer(), free_ports(4), threading.Event(), secrets.choice
     first, second = (write_shop(tmp_path / one, issuer) for one in ("first", "second"))
     code = (first / "shop.py").read_text()
     for old, new in RENAMING.items():
