@@ -20,7 +20,7 @@ updates:
     groups:
       go: {patterns: ["*"]}
   - package-ecosystem: maven
-    directories: [/tests/support/fix/java, /tests/support/kafka]
+    directories: [/tests/process/http/java, /tests/support/fix/java, /tests/support/kafka]
     schedule: {interval: monthly}
     cooldown: {default-days: 7}
     groups:
