@@ -7,6 +7,8 @@ from itertools import islice
 from urllib.parse import quote
 
 import pytest
+from playwright.async_api import expect
+from support.exchange.browser import chromium_running
 from support.http.holds import holds_gateway
 from support.http.shop import OPENING
 from support.http.site import Site
@@ -92,6 +94,26 @@ def test_a_body_with_a_field_twice_runs_nothing(holds):
         "/holds", content='{"name": "a", "cents": 700.0}'.encode("utf-8-sig"), headers=headers
     )
     assert (saved.status_code, repr(saved.json()["cents"])) == (201, "700")
+
+
+def test_the_page_calls_only_an_answer_of_the_service_definite(site, holds):
+    async def story():
+        async with chromium.page(f"{holds.url}/docs") as page:
+            await page.fill("#token", site.issuer.token("gil", owns="gil"))
+            form = page.locator("#hold")
+
+            async def send(body, state):
+                await form.locator("textarea").fill(body)
+                await form.get_by_text("Send", exact=True).click()
+                await expect(form.get_by_role("status")).to_have_attribute("data-state", state)
+
+            await send("{}", "refused")
+            await page.route("**/holds", lambda it: it.fulfill(status=502, body="Bad Gateway"), times=1)
+            await send('{"name": "a", "cents": 1}', "unknown")
+            await send('{"name": "a", "cents": 1}', "answered")
+
+    with chromium_running() as chromium:
+        chromium.run(story())
 
 
 def test_a_repeat_gets_its_first_answer_after_a_release_that_renames_a_field(site):

@@ -16,8 +16,6 @@ from support.processes.needs import need
 
 from e2e.cluster.cache import REPOSITORY, key_of
 
-pytestmark = pytest.mark.soak
-
 JAVA = Path(__file__).with_name("java")
 
 
@@ -73,7 +71,9 @@ def check(site, gateway, folder, caller, *program):
     assert first[0] != second[0] and float(first[0]) != int(first[0])
 
 
-@pytest.mark.parametrize(("main", "options"), [("Default", []), ("Native", ["--library", "native"])])
+@pytest.mark.parametrize(
+    ("main", "options"), [("Default", []), ("Native", ["--library", "native"])], ids=["okhttp", "native"]
+)
 def test_java_keeps_amounts_and_ids_exact(jars, site, gateway, tmp_path, main, options):
     generate(jars, gateway, tmp_path, "--generator-name", "java", *options)
     classes = ["-cp", os.pathsep.join([".", str(jars / "lib" / "*")])]
@@ -84,6 +84,7 @@ def test_java_keeps_amounts_and_ids_exact(jars, site, gateway, tmp_path, main, o
     check(site, gateway, tmp_path, main, need("java", package=JDK), *FRUGAL, *classes, main)
 
 
+@pytest.mark.soak
 def test_typescript_keeps_amounts_and_ids_exact(jars, site, gateway, tmp_path):
     npm, node = need("npm", package="npm"), need("node", package="nodejs")
     folder = shutil.copytree(Path(__file__).with_name("client"), tmp_path / "client")

@@ -17,15 +17,15 @@ from sequencer.http_gateway.settings import STATUS_WITHOUT_ANSWER
 KEY_PATTERN: Final = "[A-Za-z0-9_.:-]{1,128}"
 _PLACE: Final = "#/components/schemas/{name}"
 _PROBLEM: Final = "GatewayProblem"
-_OF_ALL: Final = (
-    "invalid_request",
-    "unauthorized",
-    "forbidden",
-    "no_such_route",
+_OF_ALL: Final = ("invalid_request", "unauthorized", "forbidden", "no_such_route")
+_OF_ANSWERS: Final = (
     "rate_limited",
     "unavailable",
+    "not_handled",
+    "unexpected_answer",
+    "body_too_large",
+    "body_too_slow",
 )
-_OF_ANSWERS: Final = ("not_handled", "unexpected_answer", "body_too_large", "body_too_slow")
 _CODES: Final = {
     "command": (
         *_OF_ALL,
@@ -154,7 +154,8 @@ def _operation(route: Route, schemas: _Schemas) -> dict[str, Any]:
         names = [one.__name__ for one in route.answers]
         found: dict[str, Any] = {"summary": ", ".join(names), "x-events": names}
         found["description"] = (
-            f"Server-Sent Events: `event` is the name of the message, and `data` its JSON.{role}"
+            "Server-Sent Events: `event` is the name of the message, and `data` its JSON. The event `position` shows "
+            f"that the stream is open, and only has an id. When a stream ends, resume it from the last id.{role}"
         )
         position = _TEXT | {"pattern": "^[0-9]{1,18}$"}
         parameters = [_parameter("Last-Event-ID", "header", position), _parameter("after", "query", position)]
