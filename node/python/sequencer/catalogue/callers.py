@@ -23,8 +23,12 @@ class Break(NamedTuple):
     advice: str
 
 
-def broken_json(part: Part, before: Part) -> Iterator[Break]:
-    """Yield the changes of a gateway that break its callers."""
+def broken_json(part: Part, before: Part) -> list[Break]:
+    """Return the changes of a gateway that break its callers; that of a field only for one of its routes."""
+    return list({(one.schema, one.field or one.text): one for one in _breaks(part, before)}.values())
+
+
+def _breaks(part: Part, before: Part) -> Iterator[Break]:
     deployed, routes = _by_route(before), _by_route(part)
     for route, olds in deployed.items():
         (schema, first), news = olds[0], routes.get(route)
