@@ -53,8 +53,8 @@ def _error_of(reply: Reply, service: int | str, position: Position, what: str) -
             "If this is a repeat, send the first message unchanged, which returns its answer: with another key, it "
             "would run twice. Different requests need different keys."
         )
+        problem = Problem("key_reused", text, facts, (step,))
     else:
         text = f"Service {service} has not run {what}, because its key is empty."
-        step = Step("Give each request a key of its own.")
-    problem = Problem(reply.state, text, facts, (step,))
+        problem = Problem("key_missing", text, facts, (Step("Give each request a key of its own."),))
     return problem.error(RejectedError, kind=problem.code, facts=facts)
