@@ -135,10 +135,12 @@ def test_streams_are_refused_before_the_files_run_out(site):
     resource.prlimit(gateway.process.pid, resource.RLIMIT_NOFILE, (100, 200))
     gateway.ready()
     with contextlib.ExitStack() as stack:
+        # It takes the memory of more than one stream.
+        stack.enter_context(gateway.events("large", filler="x" * 20_000))
         for number in range(300):
             stream = stack.enter_context(open_stream(gateway.port, "/events", site.issuer.token(str(number))))
         assert b": too_many_streams:" in b"".join(iter(lambda: stream.recv(4096), b""))
-        assert open_streams(gateway) == 100
+        assert open_streams(gateway) == 99
         assert gateway.pay("cy", "k").status_code == 201
     gateway.kill()
 

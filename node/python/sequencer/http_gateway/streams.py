@@ -1,7 +1,7 @@
 """Admits event streams, and connects them to their clients.
 
 Invariant: the streams of a process fit into its memory and its open files, also if no client reads. A stream has no
-buffer of its own, so it costs at most `STREAM_BYTES`. It keeps its place while a write waits, because the server frees
+buffer of its own, so its cost is known when it begins. It keeps its place while a write waits, because the server frees
 its buffer only with the connection.
 """
 
@@ -30,6 +30,9 @@ STREAM_BYTES: Final = 120 << 10
 """Its objects and its connection, the pieces that the server holds, and one unsent segment in the kernel."""
 OTHER_BYTES: Final = 352 << 20
 """The program, the cache of tokens, the index of events, and the wide pieces."""
+_REQUEST_BYTES: Final = 8 << 10
+"""The part of `STREAM_BYTES` for the copies of its request, and for its accounts."""
+_ACCOUNT_BYTES: Final = 400
 _OTHER_FILES: Final = 4352
 """One for each open request, and some for the cluster."""
 _HEADERS: Final = (
@@ -69,7 +72,7 @@ class Streams:
             "memory_bytes": ProcessFigures().memory_limit_bytes,
             "files": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         }
-        self._max = streams_max(**self._room)
+        self._budget_bytes, self._used_bytes = streams_max(**self._room) * STREAM_BYTES, 0
 
     @property
     def is_ready(self) -> bool:
@@ -96,12 +99,15 @@ class Streams:
         try:
             caller = await self._admit(route, exchange)
             after = _after_of(exchange)
-            self._check_room(caller)
+            cost = _bytes_of(caller, exchange)
+            self._check_room(caller, cost)
+            self._used_bytes += cost
             self._open[caller.name] += 1
             self._figures.streams += 1
             try:
                 await self._send(route, caller, after, exchange)
             finally:
+                self._used_bytes -= cost
                 self._figures.streams -= 1
                 self._open[caller.name] -= 1
                 if not self._open[caller.name]:
@@ -112,12 +118,12 @@ class Streams:
                 exchange.answer(200, _HEADERS, f": {refusal.code}: {refusal}\nretry: 2000\n\n".encode())
             raise
 
-    def _check_room(self, caller: Caller) -> None:
-        if self._figures.streams >= self._max * 0.8 and not self._has_warned:
+    def _check_room(self, caller: Caller, cost: int) -> None:
+        if self._used_bytes >= self._budget_bytes * 0.8 and not self._has_warned:
             self._has_warned = True
-            facts = {"open": self._figures.streams, "limit": self._max, **self._room}
+            facts = {"open": self._figures.streams, "limit": streams_max(**self._room), **self._room}
             _LOG.warning("event streams approach their limit; add processes", extra={"facts": facts})
-        if self._open[caller.name] >= self._limits.streams or self._figures.streams >= self._max:
+        if self._open[caller.name] >= self._limits.streams or self._used_bytes + cost > self._budget_bytes:
             raise Refusal("too_many_streams", "Too many streams are open. Close one, or come back later.")
 
     async def _send(self, route: Route, caller: Caller, after: int | None, exchange: Exchange) -> None:
@@ -133,6 +139,11 @@ class Streams:
                 await exchange.write(b"", is_last=True)
             finally:
                 expiry.cancel()
+
+
+def _bytes_of(caller: Caller, exchange: Exchange) -> int:
+    head = len(exchange.query_string) + sum(map(len, exchange.headers.values()))
+    return STREAM_BYTES + max(0, 2 * head + _ACCOUNT_BYTES * len(caller.accounts) - _REQUEST_BYTES)
 
 
 def _after_of(exchange: Exchange) -> int | None:
