@@ -14,6 +14,7 @@ import socket
 import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -27,7 +28,7 @@ from support.http.site import Gateway, Site
 from support.http.unread import open_stream, unsent_bytes
 
 _TIMEOUT_S: Final = 10
-_LIMIT_S: Final = 180
+_LIMIT_S: Final = 420
 _EVERYBODY: Final = '"GET /all" = { events = ["Booked"], everybody = true }\n'
 
 
@@ -36,16 +37,19 @@ class Follower(asyncio.Protocol):
 
     def __init__(self, token: str) -> None:
         self.token, self.after, self.keys, self._rest = token, b"", list[int](), b""
-        self.is_open = False
+        self.is_open = self.is_connected = False
 
     async def connect(self, port: int) -> None:
         """Open a stream, from the last id if there is one."""
-        self.is_open, self._rest = False, b""
+        self.is_connected, self._rest = True, b""
         transport, _ = await asyncio.get_running_loop().create_connection(lambda: self, "127.0.0.1", port)
         # HTTP/1.0 has no chunks.
-        transport.write(
-            f"GET /events?access_token={self.token}&after={self.after.decode()} HTTP/1.0\r\n\r\n".encode()
-        )
+        path = f"/events?access_token={self.token}&after={self.after.decode()}"
+        transport.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Note the end of the stream."""
+        self.is_open = self.is_connected = False
 
     def data_received(self, data: bytes) -> None:
         """Note the complete events."""
@@ -91,13 +95,19 @@ async def resume(site: Site, session: Session, count: int, rate: int) -> dict[st
             await asyncio.sleep(0.02)
             while sent < (now() - began_s) * rate:
                 name = f"user-{sent % count}"
-                session.publish_nowait(Transfer(Request(str(sent), name), name, "till", 1))
-                sent += 1
+                booked = session.publish_nowait(Transfer(Request(str(sent), name), name, "till", 1))
+                if not (sent := sent + 1) % 1000:
+                    await asyncio.shield(booked)
 
-    async def connect_all(gateway: Gateway) -> None:
-        await asyncio.gather(*(one.connect(gateway.port) for one in followers))
-        while not all(one.is_open for one in followers):  # noqa: ASYNC110  # simpler than a future for each
-            await asyncio.sleep(0.05)
+    async def connect_all(gateway: Gateway, *, events: int = 0) -> int:
+        """Return the number of connections that it has taken until all streams are open, and have so many events."""
+        opened = 0
+        while not all(one.is_open for one in followers) or sum(len(one.keys) for one in followers) < events:
+            # The session needs its heartbeats between these parts.
+            for part in batched([one for one in followers if not one.is_connected], 1000, strict=False):
+                opened += len(await asyncio.gather(*(one.connect(gateway.port) for one in part)))
+            await asyncio.sleep(0.1)
+        return opened
 
     await connect_all(first)
     booking, done = asyncio.create_task(book()), site.folder / "done"
@@ -109,10 +119,10 @@ async def resume(site: Site, session: Session, count: int, rate: int) -> dict[st
             first.process.kill()
             await asyncio.sleep(1)
             began_s, used_s = now(), _cpu_s(second)
-            await connect_all(second)
-            booking.cancel()
-            while sum(len(one.keys) for one in followers) < sent:  # noqa: ASYNC110  # as above
-                await asyncio.sleep(0.05)
+            opened = await connect_all(second)
+            if not booking.cancel():
+                booking.result()
+            opened += await connect_all(second, events=sent)
             took_s, used_s = now() - began_s, _cpu_s(second) - used_s
         finally:
             done.touch()
@@ -121,6 +131,7 @@ async def resume(site: Site, session: Session, count: int, rate: int) -> dict[st
     if any(one.keys != list(range(number, sent, count)) for number, one in enumerate(followers)):
         raise RuntimeError("A stream has a gap or a double.")
     return {
+        "connections": opened,
         "resumed_s": took_s,
         "cpu_s": used_s,
         "longest_wait_s": max(waits),
@@ -142,7 +153,7 @@ async def unread(site: Site, session: Session, count: int) -> dict[str, float]:
             session.publish_nowait(transfer)
         await session.call("shop", last, Booked, timeout_s=_LIMIT_S)
         peak, used_s = (0, 0, 0), -1.0
-        while _cpu_s(gateway) - used_s > 0.2:
+        while _cpu_s(gateway) - used_s > 0.05:
             used_s = _cpu_s(gateway)
             await asyncio.sleep(2)
             resident, queued = process.memory_info().rss, sum(unsent_bytes(gateway.port))

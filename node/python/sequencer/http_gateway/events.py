@@ -200,24 +200,27 @@ class Events:
 
     async def _prepare(self, after: int) -> None:
         """Return once the process follows the log, and the cluster has had the position `after`."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_JOIN_S):
-                if not (self._is_following.is_set() or self._cluster.is_shut):
-                    self._is_needed.set()
-                    await self._is_following.wait()
-                    await self.turn()
-                if after > self._id_max and not self._cluster.is_shut:
-                    # The id is from a process that is ahead of this one. One answer serves all that wait here.
+        if not self._cluster.is_shut and (not self._is_following.is_set() or after > self._id_max):
+            try:
+                async with asyncio.timeout(_JOIN_S):
+                    if not self._is_following.is_set():
+                        self._is_needed.set()
+                        await self._is_following.wait()
+                    # The id may be from a process that is ahead of this one. One answer serves all that wait here.
                     async with self._asking:
                         if after > self._id_max:
                             await self._look()
-            if self._cluster.is_shut:
-                raise Refusal("inactive", "This installation is not active. Come back with the same id.")
-            if after > self._id_max or any(one.position < after < one.start for one in self._restores):
+            except TimeoutError:
+                raise Refusal("unavailable", _UNAVAILABLE) from None
+            if after > self._id_max and not self._cluster.is_shut:
                 raise Refusal("cannot_resume", _CANNOT_RESUME)
-            if self._is_following.is_set():
-                return
-        raise Refusal("unavailable", _UNAVAILABLE)
+            await self.turn()
+        if self._cluster.is_shut:
+            raise Refusal("inactive", "This site is not active. Come back with the same id.")
+        if not self._is_following.is_set() or after > self._id_max:
+            raise Refusal("unavailable", _UNAVAILABLE)
+        if any(one.position < after < one.start for one in self._restores):
+            raise Refusal("cannot_resume", _CANNOT_RESUME)
 
     def _id_of(self, stream: Stream) -> int:
         """Return the newest id for a stream. That of an idle one grows too, so that no trim overtakes it."""
