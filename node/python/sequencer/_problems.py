@@ -34,7 +34,18 @@ GROUPS: Final = frozenset(
 )
 """Commands that have subcommands."""
 LOCAL: Final = frozenset(
-    {"new", "manifests", "node", "dev", "lint", "stat", "log verify", "backup new-key", "backup salvage"}
+    {
+        "new",
+        "manifests",
+        "token",
+        "node",
+        "dev",
+        "lint",
+        "stat",
+        "log verify",
+        "backup new-key",
+        "backup salvage",
+    }
     | {"profile", "profile list", "profile show", "profile use", "profile delete"}
 )
 """Commands that talk to no cluster."""

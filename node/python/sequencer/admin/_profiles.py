@@ -52,6 +52,12 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     replica_addresses: tuple[str, ...] = ()
 
 
+def settings_directory() -> Path:
+    """Return the folder of the user's own settings."""
+    base = Path(os.environ.get("XDG_CONFIG_HOME", ""))
+    return (base if base.is_absolute() else Path(os.path.expanduser("~/.config"))) / "sequencer"  # noqa: PTH111  # raises nothing without a home
+
+
 class Profiles:
     """The saved profiles of a user. Each change replaces one file atomically.
 
@@ -60,9 +66,7 @@ class Profiles:
     """
 
     def __init__(self, directory: str | Path | None = None) -> None:
-        if directory is None:
-            base = Path(os.environ.get("XDG_CONFIG_HOME", ""))
-            directory = (base if base.is_absolute() else Path(os.path.expanduser("~/.config"))) / "sequencer"  # noqa: PTH111  # raises nothing without a home
+        directory = settings_directory() if directory is None else directory
         self._profiles, self._default = Path(directory, "profiles"), Path(directory, "default-profile")
 
     def names(self) -> list[str]:

@@ -23,7 +23,7 @@ from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
 
 _COMMANDS = (
-    *("new", "manifests", "plan"),
+    *("new", "manifests", "token", "plan"),
     *("node", "dev", "status", "doctor", "publish", "subscribe", "top", "trace", "console", "query"),
     *("http", "lint", "bench", "stat", "trim", "finalize", "replay", "analyze"),
 )

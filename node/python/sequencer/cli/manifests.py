@@ -18,8 +18,22 @@ def manifests(
         typer.Option("--image", metavar="IMAGE", help="Image of the project, with the tag of this build."),
     ],
     cluster: Annotated[
-        str, typer.Option("--cluster", metavar="NAME", help="Name of the SequencerCluster of the services.")
-    ] = "main",
+        str | None,
+        typer.Option(
+            "--cluster",
+            metavar="NAME",
+            help="Name of the SequencerCluster of the services.",
+            show_default="main; with --dev, dev",
+        ),
+    ] = None,
+    is_dev: Annotated[
+        bool,
+        typer.Option(
+            "--dev",
+            help="For a developer's Kubernetes: one pod of each kind, no backup, short canaries, and HTTP gateways "
+            "that trust `sequencer token`.",
+        ),
+    ] = False,
     with_cluster: Annotated[
         bool,
         typer.Option(
@@ -46,8 +60,12 @@ def manifests(
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.local.manifests import project_manifests
 
+    # With a name of its own, it cannot take the backup and the members from a real cluster.
+    cluster = ("dev" if is_dev else "main") if cluster is None else cluster
     with _printing_to_stderr():
-        found = project_manifests(image, cluster=cluster, with_cluster=with_cluster, secrets=secrets or ())
+        found = project_manifests(
+            image, cluster=cluster, with_cluster=with_cluster, secrets=secrets or (), is_dev=is_dev
+        )
     for note in found.notes:
         print_note(note)
     typer.echo(found.text.encode(), nl=False)

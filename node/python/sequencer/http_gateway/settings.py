@@ -13,6 +13,9 @@ from sequencer._project import HTTP_POD_FIELDS, PROJECT_FILE, HttpEntry
 _Positive = Annotated[int, Meta(ge=1)]
 _Text = Annotated[str, Meta(min_length=1)]
 STATUS_WITHOUT_ANSWER: Final = 202
+DEV_ISSUER: Final = "sequencer-dev"
+DEV_KEYS_VARIABLE: Final = "SEQUENCER_DEV_ISSUER"
+"""Has the key set of `dev_issuer`, for a gateway without `tokens`."""
 _ORIGIN: Final = re.compile(r"[a-z][a-z0-9+.-]*://([a-z0-9_.-]+|\[[0-9a-f:]+\])(:[1-9][0-9]{0,4})?")
 _DEFAULT_PORT: Final = re.compile("http://.*:80|https://.*:443")
 
@@ -21,7 +24,7 @@ class TokenSettings(Struct, frozen=True):
     """Who issues the tokens of callers.
 
     Attributes:
-        keys: URL or file of the issuer's public keys, as a JSON Web Key Set.
+        keys: The issuer's public keys as a JSON Web Key Set, or its URL or file.
         caller, roles: Claims with the name of the caller, and with its roles. Dots lead into objects.
         accounts: Claim with the accounts that a caller owns. Without it, a caller owns the account of its name.
         audience_claim: Claim that must have `audience`. Without it, `aud`; or `client_id` if a token has no `aud`.
@@ -82,6 +85,13 @@ def read_settings(
         ConfigError: A field is unknown or invalid, or a variable is not set.
     """
     table = {key: value for key, value in entry.table.items() if key not in HTTP_POD_FIELDS}
+    if keys := variables.get(DEV_KEYS_VARIABLE):
+        if "tokens" in table:
+            raise entry.error(
+                f"it has tokens, so it refuses the issuer of `sequencer token`. Remove {DEV_KEYS_VARIABLE}: write the "
+                "manifests without --dev."
+            )
+        table["tokens"] = {"issuer": DEV_ISSUER, "audience": DEV_ISSUER, "keys": keys}
     found = Configuration(table, f"[{entry.path}] in {PROJECT_FILE}", variables=variables)
     found.check_variables(may_be_missing=may_lack_variables)
     settings = found.convert(HttpSettings)

@@ -240,7 +240,7 @@ def _read_keys(source: str) -> dict[str, jwt.PyJWK]:
         with opener.open(source, timeout=_FETCH_S) as answer:
             document = answer.read(_KEYS_BYTES_MAX)
     else:
-        document = read_small_file(Path(source))
+        document = source.encode() if source.startswith("{") else read_small_file(Path(source))
     keys = {}
     for one in parse_json(document)["keys"]:
         # With a shared secret or a private key, whoever reads the keys could sign.

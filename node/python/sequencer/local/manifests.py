@@ -42,9 +42,10 @@ from sequencer.fix import FixConfig
 from sequencer.gateway import Gateway
 from sequencer.hosting.loading import load_object
 from sequencer.http_gateway.routes import commands_of, load_routes
-from sequencer.http_gateway.settings import read_settings
+from sequencer.http_gateway.settings import DEV_KEYS_VARIABLE, read_settings
 from sequencer.http_gateway.tokens import check_key_source
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
+from sequencer.local._dev_manifests import with_dev_defaults
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local._manifest_secrets import refuse_secrets, without_default_secrets
 from sequencer.local._manifest_sizes import cluster_sizes, note_cluster_needs, service_sizes
@@ -94,7 +95,12 @@ class Manifests(NamedTuple):
 
 
 def project_manifests(
-    image: str, *, cluster: str = "main", with_cluster: bool = False, secrets: Sequence[str] = ()
+    image: str,
+    *,
+    cluster: str = "main",
+    with_cluster: bool = False,
+    secrets: Sequence[str] = (),
+    is_dev: bool = False,
 ) -> Manifests:
     """Import the project in the current directory, and return its resources.
 
@@ -103,6 +109,7 @@ def project_manifests(
         cluster: Name of the `SequencerCluster`.
         with_cluster: Include that resource. The table `tool.sequencer.cluster` is its spec, and includes it too.
         secrets: Secrets whose keys become variables of all services.
+        is_dev: Add the defaults for a developer's Kubernetes, with the issuer of `sequencer token`.
 
     Raises:
         ConfigError: An argument or a table is wrong, or the code cannot be imported.
@@ -110,6 +117,7 @@ def project_manifests(
     _check_image(image)
     check_name(cluster, "cluster")
     project, notes, resources = load_list(), list[str](), list[str]()
+    project = with_dev_defaults(project) if is_dev else project
     machines = {one.name: load_machines(one.entrypoints) for one in project.services}
     if with_cluster or project.cluster is not None:
         table = Entry(name=cluster, path="tool.sequencer.cluster", table=project.cluster or {})
@@ -294,13 +302,13 @@ def _http_fields(
     project: Project, entry: HttpEntry, notes: list[str], *, has_secrets: bool
 ) -> dict[str, object]:
     """Return the fields of an HTTP gateway; none, and a note, if it could not check its callers."""
-    if "tokens" not in entry.table:
+    variables = _pod_variables(entry)
+    if "tokens" not in entry.table and DEV_KEYS_VARIABLE not in variables:
         notes.append(
             f"The HTTP gateway {entry.name} gets no resources, because it could not check its callers. Add tokens to "
-            f"its table in {PROJECT_FILE}; see docs/guides/http.md."
+            f"its table in {PROJECT_FILE}; see docs/guides/http.md. Or try it with --dev."
         )
         return {}
-    variables = _pod_variables(entry)
     settings = read_settings(entry, variables, may_lack_variables=True)
     _note_variables(
         entry, Configuration(entry.table, variables=variables).missing, notes, has_secrets=has_secrets
