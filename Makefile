@@ -78,6 +78,9 @@ DIST ?= dist
 RELEASE = UV_PROJECT_ENVIRONMENT=.cache/release-tools $(UV) run --quiet --locked --only-group release --python "$(PYTHON)" \
 	python -m scripts.release --folder "$(DIST)"
 
+# Name of the cluster of kind for `make cluster`; by default it creates one.
+KIND ?=
+
 # Word in the names of the end-to-end tests to run; all tests by default.
 K ?=
 
@@ -85,7 +88,7 @@ K ?=
 RUN ?=
 
 .PHONY: help setup build docs fix gen unit test test-more rust-tests released-build $(TEST) $(TEST_MORE) $(OTHER_LIVES) \
-	sim-mutations bench-core soak soak-list soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
+	sim-mutations bench-core soak soak-list soak-kind replay run demo cluster story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -230,10 +233,15 @@ replay: rust-tests  ## Replay one seed of the simulator, SEED=1, and print every
 run: setup  ## Run an exchange with its trading page on this host, until Ctrl-C.
 	@$(BIN)/sequencer dev --example exchange
 
-demo: setup  ## Create a Kubernetes cluster, run an exchange on it, kill its processes during trading, and audit the log.
+demo:  ## Create a Kubernetes cluster, run an exchange on it, kill its processes during trading, and audit the log.
+	@echo "Installing the tools. The first run compiles the core for a few minutes."
+	@$(MAKE) --no-print-directory --silent setup
 	@PYTHONPATH=examples/exchange $(BIN)/python -m e2e.demo up
 
-demo-down: setup  ## Delete the Kubernetes cluster of `make demo`.
+cluster: setup  ## Create the Kubernetes cluster of the demo with only the operator. KIND=name uses your own cluster of kind.
+	@PYTHONPATH=examples/exchange $(BIN)/python -m e2e.demo cluster --kind '$(KIND)'
+
+demo-down: setup  ## Delete the Kubernetes cluster of `make demo` or `make cluster`.
 	@PYTHONPATH=examples/exchange $(BIN)/python -m e2e.demo down
 
 story: rust-tests  ## Print the elections, failures and recoveries of one simulated cluster, SEED=1. `make replay` prints every event.

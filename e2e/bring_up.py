@@ -38,7 +38,9 @@ def cluster_for_tests(provider: Provider, say: Callable[[str], None]) -> Iterato
             new_operator.uninstall()
 
 
-def bring_up(provider: Provider, images: Iterable[Image], say: Callable[[str], None]) -> Kubectl:
+def bring_up(
+    provider: Provider, images: Iterable[Image], say: Callable[[str], None], nodes: int = DEFAULT_NODES
+) -> Kubectl:
     """Start the cluster, wait until all nodes are ready, and load `images` onto them.
 
     The cluster starts only after the builds, since its simulated hosts would keep the temporary mounts of buildah busy.
@@ -55,7 +57,7 @@ def bring_up(provider: Provider, images: Iterable[Image], say: Callable[[str], N
         ClusterError: An image cannot be built, or the cluster does not start; the text says why.
     """
     archives = build(provider, images, say)
-    kubeconfig = provider.up(DEFAULT_NODES, say)
+    kubeconfig = provider.up(nodes, say)
     say(f"loading {len(archives)} images onto the nodes")
     for archive in archives:
         provider.load(archive)

@@ -1,49 +1,42 @@
 """Deletes the exchange with all its data, restores it from object storage, and compares it with the lost one."""
 
 import time
-from collections.abc import Callable
 from typing import Any
 
 from e2e.cluster import ClusterError
 from e2e.exchange import Exchange
+from e2e.narration import say, step
 from e2e.object_store import ObjectStorage
 
 BOOKS = ("commands", "orders", "rejected", "reports", "trades", "open_orders", "accounts")
 """Results of an audit that must be the same after a restore."""
 
 
-def lose_and_restore(
-    exchange: Exchange,
-    storage: ObjectStorage,
-    audit: dict[str, Any],
-    step: Callable[[str], None],
-    say: Callable[[str], None],
-) -> None:
+def lose_and_restore(exchange: Exchange, storage: ObjectStorage, audit: dict[str, Any]) -> None:
     """Run the whole procedure.
 
     Args:
         audit: Audit of the exchange, after which nobody traded.
-        step: Prints the next step.
-        say: Prints a result.
 
     Raises:
         ClusterError: The restored exchange differs from the lost one, or does not start.
     """
-    step("Storing a snapshot of each service")
+    step(
+        "Testing the backup: a drill replays the stored log of each service",
+        "the object store alone gives the same answers and the same state.",
+    )
     digests = exchange.snapshots()
-    for service, digest in digests.items():
-        say(f"{service}: digest {digest}")
-
-    step("Testing the backup: a drill replays the stored log of each service")
     exchange.drill()
     say("all outputs and states are the same")
 
-    step("Deleting the namespace, and the data on all Kubernetes nodes")
+    step(
+        "Deleting the namespace and the data on all Kubernetes nodes, and restoring the exchange",
+        "after the loss of every disk, one field of the manifest brings back the same books.",
+    )
     began_s = time.monotonic()
     cluster = exchange.lose(storage)
     say(f"only the backup of cluster {cluster} is left")
-
-    step("Restoring the exchange from the backup: spec.bootstrap.restore")
+    say("applying the manifest with spec.bootstrap.restore")
     seconds = exchange.apply(storage, restore=cluster)
     say(
         f"open for trading after {seconds:.0f} s, {time.monotonic() - began_s:.0f} s after the deletion began"

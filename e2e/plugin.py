@@ -101,14 +101,16 @@ def run_line(namespace: Namespace, line: str, folder: Path) -> str:
     Raises:
         ClusterError: The command failed.
     """
-    config, kubectl = folder / "kubeconfig", namespace.kubectl
-    shutil.copy(kubectl.kubeconfig, config)
-    _run(
-        kubectl,
-        [kubectl.program, "config", "set-context", "--current", "--namespace", namespace.name],
-        config,
-    )
-    return _run(kubectl, ["sh", "-c", f"cd {shlex.quote(str(folder))} && {line}"], config)
+    kubectl = config_for(namespace, folder)
+    return _run(kubectl, ["sh", "-c", f"cd {shlex.quote(str(folder))} && {line}"], kubectl.kubeconfig)
+
+
+def config_for(namespace: Namespace, folder: Path) -> Kubectl:
+    """Return a kubectl whose current namespace is this one, with its configuration in a folder."""
+    kubectl = Kubectl(namespace.kubectl.program, folder / "kubeconfig")
+    shutil.copy(namespace.kubectl.kubeconfig, kubectl.kubeconfig)
+    kubectl.run("config", "set-context", "--current", "--namespace", namespace.name)
+    return kubectl
 
 
 def _environment(kubectl: Kubectl, kubeconfig: Path) -> dict[str, str]:

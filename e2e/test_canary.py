@@ -5,8 +5,6 @@ given back, and that each command has one outcome, the one that its client has r
 `make soak` runs this test; `test_exchange.py` takes the same steps in each run, without the audit.
 """
 
-from collections.abc import Callable
-
 import pytest
 
 from e2e.canaries import try_versions
@@ -17,9 +15,9 @@ pytestmark = pytest.mark.soak
 RATE_PER_S = 25
 
 
-def test_a_canary_proves_itself_while_clients_trade(exchange: Exchange, say: Callable[[str], None]) -> None:
+def test_a_canary_proves_itself_while_clients_trade(exchange: Exchange) -> None:
     def disturb(trading: Trading) -> None:
-        try_versions(exchange, trading, say, say)
+        try_versions(exchange, trading)
 
     trading, proof = exchange.trade(RATE_PER_S, disturb)
     exchange.wait_until_whole()

@@ -43,8 +43,8 @@ def test_no_order_is_lost_or_done_twice_whoever_is_killed(
     assert proof.faults == []
     assert audit["faults"] == []
     assert proof.commands >= trading.decided > 0
-    lose_and_restore(exchange, storage, audit, say, say)
-    exchange.trade_restored(RATE_PER_S, lambda trading: try_versions(exchange, trading, say, say))
+    lose_and_restore(exchange, storage, audit)
+    exchange.trade_restored(RATE_PER_S, lambda trading: try_versions(exchange, trading))
 
 
 def disturb(exchange: Exchange, trading: Trading) -> None:

@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 from support.shown_output import Guide, blocks, run_shell
 
+from e2e.images.project import REGISTRY
 from e2e.namespaces import Namespace
-from e2e.workstation import REGISTRY, workstation
+from e2e.workstation import workstation
 
 PAGE = "docs/guides/kubernetes.md"
 SECTION_S = 400.0

@@ -15,21 +15,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from importlib.metadata import version
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import NamedTuple
 from zipfile import ZipFile
 
-from e2e.cluster import choose_provider
 from e2e.cluster.cache import REPOSITORY
-from e2e.images import build_all, image_named
-from e2e.images.build import docker_or_buildah, storage_driver
+from e2e.images.project import build, builder_store, load
 from e2e.images.wheels import folder_of_downloads, folder_of_wheels
 from e2e.namespaces import Namespace
-
-REGISTRY = "localhost"
-NODE_IMAGE = image_named("sequencer-node")
+from e2e.plugin import config_for
 
 
 class Workstation(NamedTuple):
@@ -60,15 +54,8 @@ def workstation(folder: Path, namespace: Namespace) -> Iterator[Workstation]:
     ]
     subprocess.run([*uv, *install, "pip", *wheels.glob("sequencer_node-*.whl")], check=True)
     (programs / "kubectl").symlink_to(kubectl.program)
-    config = shutil.copy(kubectl.kubeconfig, folder / "kubeconfig")
-    current = ["config", "set-context", "--current", "--namespace", namespace.name]
-    subprocess.run([kubectl.program, "--kubeconfig", config, *current], check=True)
-    node = build_all([NODE_IMAGE.name], print)[NODE_IMAGE.name]
-    with (
-        _package_index(folder / "index") as (url, requests),
-        TemporaryDirectory(dir=node.parent, prefix="user-") as store,
-    ):
-        _load_node_image(node, store)
+    config = config_for(namespace, folder).kubeconfig
+    with _package_index(folder / "index") as (url, requests), builder_store() as store:
         own = {"PATH": os.environ["PATH"], "PYTHONPATH": str(REPOSITORY)}
         command = ["env", *map("=".join, own.items()), sys.executable, "-P", "-m", __name__, store, url]
         (programs / "docker").write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
@@ -114,39 +101,12 @@ def _package_index(folder: Path) -> Iterator[tuple[str, list[str]]]:
             server.shutdown()
 
 
-def _buildah(store: str) -> list[str]:
-    """Return the start of a command line of buildah; empty if Docker builds the images."""
-    places = ["--root", f"{store}/root", "--runroot", f"{store}/run", "--storage-driver", storage_driver()]
-    # In a namespace of their own, the mounts end with buildah, and no simulated host keeps them busy.
-    return ["unshare", "--mount", "buildah", *places] if docker_or_buildah() == "buildah" else []
-
-
-def _load_node_image(archive: Path, store: str) -> None:
-    """Give the builder the node's image, under the name of a release."""
-    if buildah := _buildah(store):
-        subprocess.run([*buildah, "pull", "--quiet", f"docker-archive:{archive}"], check=True)
-    else:
-        subprocess.run(["docker", "load", "--input", archive], check=True)
-    released = f"{REGISTRY}/{NODE_IMAGE.name}:{version('sequencer-node')}"
-    subprocess.run([*(buildah or ["docker"]), "tag", NODE_IMAGE.reference, released], check=True)
-
-
 def _docker(store: str, index_url: str, verb: str, *words: str) -> None:
     """Run `docker build`."""
     assert verb == "build", "no other command is provided"
-    tag, archive = words[words.index("--tag") + 1], Path(store, "image.tar")
-    options = ["--build-arg", f"PIP_INDEX_URL={index_url}", *(one for one in words if one != "--push")]
-    if buildah := _buildah(store):
-        build = [*buildah, "build", "--isolation=chroot", "--pull-never", "--layers=false", *options]
-        save = [*buildah, "push", "--quiet", tag, f"docker-archive:{archive}:{tag}"]
-    else:
-        build = ["docker", "build", "--network=host", *options]
-        save = ["docker", "save", "--output", str(archive), tag]
-    subprocess.run(build, check=True)
+    build(store, "--build-arg", f"PIP_INDEX_URL={index_url}", *(one for one in words if one != "--push"))
     if "--push" in words:
-        subprocess.run(save, check=True)
-        choose_provider().load(archive)
-        archive.unlink()
+        load(store, words[words.index("--tag") + 1])
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ MARKED = {
     "e2e-versions": _files("canary canary_soak releases gateway_versions large_ledger"),
     "e2e-disasters": _files("disasters restore two_sites machines operator_heals volumes defaults"),
     "e2e-platform": _files(
-        "gateway_drain guide_commands http installation learners manifests own_docker pod_settings policies"
+        "gateway_drain guide_commands http installation learners manifests own_docker pod_settings policies start"
     )
     + " e2e/test_plugin.py::test_the_guide_for_upgrades_leads_there_and_back"
     + " e2e/test_release.py::test_the_wheel_of_a_release_runs_without_rust",

@@ -215,11 +215,13 @@ def _compile(names: list[str], into: Path, say: Callable[[str], None]) -> None:
 
 def _tell(process: "subprocess.Popen[bytes]", lines: IO[str], say: Callable[[str], None]) -> None:
     """Report the number of compiled packages periodically: Go writes one line for each."""
+    reported = 0
     while True:
         try:
             process.wait(PROGRESS_S)
             return
         except subprocess.TimeoutExpired:
             told = os.pread(lines.fileno(), os.fstat(lines.fileno()).st_size, 0)
-            done = len(told.splitlines())
-            say(f"  {done:,} of about 3,300 packages compiled")
+            if (done := len(told.splitlines())) >= reported + 800:
+                reported = done
+                say(f"  {done:,} of about 3,300 packages compiled")

@@ -24,6 +24,7 @@ STABLE = {
     "soak",
     "run",
     "demo",
+    "cluster",
     "demo-down",
     "e2e",
     "story",

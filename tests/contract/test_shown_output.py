@@ -16,7 +16,7 @@ ILLUSTRATIONS = {
     "docs/guides/roll-back.md": 1,
 }
 """Number of blocks in each page that no test compares. All of them need Kubernetes."""
-COMMAND = re.compile(r"(sequencer|kubectl|helm|docker|make|python3?|pip|export|curl|openssl)\b|#|--| ")
+COMMAND = re.compile(r"(sequencer|kubectl|helm|docker|make|python3?|pip|export|source|curl|openssl)\b|#|--| ")
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,15 @@ class RarelyFaulty(Faulty, name="Risk"):
     one_in: ClassVar = 10_000
 
 
+class Corrected(Faulty, name="Risk"):
+    """Is without that fault, so it passes as a canary."""
+
+    @handles(NewOrder)
+    def new_order(self, new: NewOrder, ctx: Context) -> None:
+        """Decide a new order."""
+        Risk.new_order(self, new, ctx)
+
+
 class Crashing(Risk, name="Risk"):
     """Reads through a null pointer at one of 50 orders, like a faulty native library."""
 
