@@ -1,6 +1,5 @@
 """The README's state machine, its resources and its table of folders agree with each other and with the tree."""
 
-import json
 import re
 import subprocess
 
@@ -15,14 +14,12 @@ README = (ROOT / "README.md").read_text(encoding="utf-8")
 
 
 def test_the_resources_run_the_state_machine(tmp_path, monkeypatch):
-    code, manifest = (block.text for block in blocks("README.md") if not block.section)
+    code, manifest = (block.text for block in blocks("README.md") if block.language in ("python", "yaml"))
     cluster, service = yaml.safe_load_all(manifest)
     assert (cluster["kind"], service["kind"]) == ("SequencerCluster", "StateMachineService")
     SequencerClusterSpec.model_validate(cluster["spec"])
     spec = StateMachineServiceSpec.model_validate(service["spec"])
     assert spec.cluster_ref == cluster["metadata"]["name"]
-    (patch,) = re.findall(r"--patch '(.*)'", README)
-    assert StateMachineServiceSpec.model_validate(service["spec"] | json.loads(patch)["spec"]).version == 2
 
     (tmp_path / "readme_bank.py").write_text(code, encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
@@ -35,6 +32,11 @@ def test_the_resources_run_the_state_machine(tmp_path, monkeypatch):
     for cents in (500, 20):
         log.publish(bank.Deposit(cents))
     assert running.outputs == [bank.Balance(500), bank.Balance(520)]
+
+
+def test_its_commands_for_kubernetes_are_the_first_ones_that_a_test_follows():
+    (own,) = (block.commands for block in blocks("README.md") if block.section and block.commands)
+    assert "".join(block.commands for block in blocks("docs/guides/start-kubernetes.md")).startswith(own)
 
 
 def test_each_folder_is_explained():
