@@ -122,15 +122,21 @@ def test_the_status_of_a_pod_gets_no_line_of_the_log(tmp_path, monkeypatch, erro
     assert pod.trouble_code == code and pod.last_error.startswith(last)
 
 
-def test_an_error_of_ours_that_the_users_code_raises_loses_its_text(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("error", "code"),
+    [
+        (ConfigError("The account MARKED is unknown.", path="account"), "config"),
+        (FileNotFoundError(2, "No such file", "receipts/MARKED"), "failed"),
+        (UnicodeEncodeError("utf-8", "MARKED\udc80", 6, 7, "surrogate"), "failed"),
+    ],
+)
+def test_an_error_that_the_users_code_raises_loses_its_text(tmp_path, monkeypatch, error, code):
     (file := tmp_path / "termination-log").touch()
     monkeypatch.setattr("sequencer.cli.last_words._TERMINATION_MESSAGE", file)
-    record_of(ConfigError("The account MARKED is unknown.", path="account"), "bank")
+    record_of(error, "bank")
     pod = crashed(message := file.read_text())
     assert "MARKED" not in message
-    assert pod.trouble_code == "config" and pod.last_error.startswith(
-        "The process has failed with ConfigError"
-    )
+    assert pod.trouble_code == code and f"has failed with {type(error).__name__}" in pod.last_error
 
 
 @pytest.mark.parametrize(

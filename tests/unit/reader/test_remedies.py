@@ -4,11 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from sequencer._problems import Problem, Step
-from sequencer._records._reader_problems import decode_problem, encode_problem
+from sequencer._records._reader_problems import decode_problem, encode_problem, recorded_without_values
+from sequencer._text._quotes import quoted, without_values
+from sequencer.errors import ConfigError, UndecodableError
 from sequencer.object_store._bucket_errors import ColdObjectError
-from sequencer.reader import Retry
+from sequencer.reader import CheckpointMoved, Retry
 from sequencer.reading._batch_limit import BatchLimit
-from sequencer.reading._remedies import Work, asked_wait_s, repeated
+from sequencer.reading._remedies import Work, asked_wait_s, poisoned, repeated
 
 STEPS = Step("Check it."), Step("Then", "reader skip", ("a b", "96"))
 
@@ -22,6 +24,28 @@ def test_a_problem_of_any_length_keeps_its_code_its_facts_and_its_steps(text, ti
     assert (found.code, found.facts, found.advice()) == (problem.code, problem.facts, problem.advice())
     assert found.steps[-1].arguments == ("a b", "96")
     assert problem.text.startswith(found.text) and found.text[:150] == problem.text[:150]
+
+
+@given(st.text(), st.integers(1, 500))
+def test_a_problem_without_its_values_keeps_its_steps(value, times):
+    problem = Problem("delivery_failed", f"It has failed: {quoted('marked' + value * times)}.", {}, STEPS)
+    found = decode_problem(without_values(recorded_without_values(encode_problem(problem))), "reader_stopped")
+    assert (found.text.rstrip("."), found.advice()) == ("It has failed: «…»", problem.advice())
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        ConfigError("secret", path="a"),
+        UndecodableError("secret", position=1, end=2),
+        CheckpointMoved("secret"),
+    ],
+)
+def test_an_error_of_ours_that_the_users_code_raises_may_have_values(error):
+    with pytest.raises(type(error)):
+        raise error
+    for problem in (repeated("r", error, Work()), poisoned("r", error, Work(1, 96, "Paid"))):
+        assert "secret" not in without_values(problem.text)
 
 
 @pytest.mark.parametrize("text", ["", "No table [x]", "Odd [x 1 {no}]"])

@@ -12,6 +12,7 @@ import re
 from typing import Final
 
 from sequencer._problems import Problem, steps_of
+from sequencer._text._quotes import without_values
 from sequencer._wordings import Wording
 
 _BYTES_MAX: Final = 1024
@@ -37,6 +38,14 @@ def decode_problem(recorded: str, code: str) -> Problem:
             return Problem(code, said[:length], facts, steps_of(said[length + 1 :]))
     text, *advice = Wording.BEFORE_ADVICE.pattern.split(recorded, maxsplit=1)
     return Problem(code, text.rstrip(), {}, steps_of("".join(advice)))
+
+
+def recorded_without_values(recorded: str) -> str:
+    """Return the text of a record without the values in it, and so with another LENGTH."""
+    if (found := _RECORDED.fullmatch(recorded)) is None:
+        return recorded
+    text = without_values(recorded[: (length := min(int(found[3]), found.end(1)))])
+    return f"{text}{recorded[length : found.start(3)]}{len(text)}{recorded[found.end(3) :]}"
 
 
 def cut(text: str, bytes_max: int = _BYTES_MAX) -> str:

@@ -6,6 +6,7 @@ pattern in `plan/wordings.py`.
 """
 
 import re
+import sys
 import traceback
 from pathlib import Path
 from typing import Any, Final
@@ -32,6 +33,13 @@ def locate_exception(error: BaseException) -> str:
     own = [one for one in places if "site-packages" not in one.filename and "/lib/python" not in one.filename]
     where = [f" in {Path(place.filename).name}, line {place.lineno}" for place in (own or places)[-1:]]
     return type(error).__name__ + "".join(where)
+
+
+def is_our_error(error: BaseException) -> bool:
+    """Return whether this package has written the text of an error. The user's code may raise the same classes."""
+    modules = (str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_tb(error.__traceback__))
+    packages = [one for module in modules if (one := module.partition(".")[0]) not in sys.stdlib_module_names]
+    return packages[-1:] in ([], ["sequencer"])
 
 
 def without_values(found: Any) -> Any:  # noqa: ANN401  # JSON

@@ -7,14 +7,13 @@ process has written a termination message, so one is there from the start.
 import contextlib
 import os
 import sys
-import traceback
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from sequencer._problems import class_code
 from sequencer._text._printable import printable_lines
-from sequencer._text._quotes import locate_exception, without_values
+from sequencer._text._quotes import is_our_error, locate_exception, without_values
 from sequencer.cli.failures import problem_of_failure
 from sequencer.cli.output import adapt_advice
 from sequencer.errors import SequencerError
@@ -37,23 +36,17 @@ def logging_failure() -> Iterator[None]:
         sys.stderr.write(note and f"{note}\n")
         raise
     except Exception as error:
-        problem, is_ours = problem_of_failure(error), isinstance(error, SequencerError)
-        code = problem.code if problem and is_ours else class_code(type(error))
+        problem, has_code = problem_of_failure(error), isinstance(error, SequencerError)
+        code = problem.code if problem and has_code else class_code(type(error))
         record = format_error("the process fails", {"ends_with": code})
         sys.stderr.write(f"{record}\n")
-        if problem is None or (is_ours and not _has_our_text(error)):
+        if problem is None or not is_our_error(error):
             error.add_note(text := _crash_note(error))
         else:
-            text = without_values(str(error) if is_ours else problem.text)
+            text = without_values(str(error) if has_code else problem.text)
         _leave(f"{record}\n{printable_lines(adapt_advice(text))}")
         raise
     _leave("")
-
-
-def _has_our_text(error: Exception) -> bool:
-    """Return whether this package has raised an error. The user's code may raise the same classes, with any text."""
-    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
-    return str(frame.f_globals.get("__name__")).startswith("sequencer.")
 
 
 def _crash_note(error: BaseException) -> str:

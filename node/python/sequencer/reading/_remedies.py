@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from sequencer._problems import Problem, Step, class_code, problem_of
 from sequencer._records._reader_problems import decode_problem
-from sequencer._text._quotes import locate_exception, quoted
+from sequencer._text._quotes import is_our_error, locate_exception, quoted
 from sequencer._text._units import span_text
 from sequencer.client.refusals import PartialLogError
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, UndecodableError
@@ -56,13 +56,17 @@ def describe(error: BaseException) -> str:
     """Describe an error for the log, which cannot forget: a foreign text may hold a secret or personal data."""
     if isinstance(error, (Retry, StopReading, EffectRefused)) and own_problem(error) is None:
         return quoted(str(error)[:690].rstrip(". ")) or type(error).__name__
-    if isinstance(error, (Retry, StopReading, CheckpointMoved, PartialLogError)):
+    if isinstance(error, (Retry, StopReading)):
+        return str(error) or type(error).__name__
+    if isinstance(error, (CheckpointMoved, PartialLogError, ConfigError, UndecodableError)) and is_our_error(
+        error
+    ):
         return str(error) or type(error).__name__
     if isinstance(error, TimeoutError):
         return "no answer within the timeout"
     if isinstance(error, SequencerError) and type(error).__module__ == SequencerError.__module__:
         # A call from a handler may fail with a key, a caller, or the exception of a query.
-        return str(error) if isinstance(error, ConfigError) else quoted(str(error)[:690].rstrip(". "))
+        return quoted(str(error)[:690].rstrip(". "))
     return locate_exception(error)
 
 
@@ -108,7 +112,7 @@ def poisoned(name: str, error: Exception, work: Work) -> Problem:
     """Return the problem of a message at which the reader stops."""
     text = (
         str(error)
-        if isinstance(error, UndecodableError)
+        if isinstance(error, UndecodableError) and is_our_error(error)
         else f"{work.message} has failed: {_sentence(error)}"
     )
     steps = (
