@@ -130,10 +130,9 @@ def trim(floor, *options):
 
 
 @pytest.mark.parametrize("harm", [damage, truncate, empty, Path.unlink])
-@pytest.mark.parametrize("named", [["two"], ["one", "two"]])
-def test_a_manual_trim_keeps_log_that_a_store_has_lost_until_the_advised_repair(stored, harm, named):
+def test_a_manual_trim_keeps_log_that_a_store_has_lost_until_the_advised_repair(stored, harm):
     backup, at, floor = stored
-    stores = [word for name in named for word in ("--store", backup.url(name))]
+    stores = [word for name in ("one", "two") for word in ("--store", backup.url(name))]
     harm(backup.path("two", at))
     refusal = trim(floor, *stores)
     assert refusal.is_refused and backup.cluster.status().retention.floor == 0
@@ -143,8 +142,23 @@ def test_a_manual_trim_keeps_log_that_a_store_has_lost_until_the_advised_repair(
     assert backup.cluster.status().retention.floor == floor and backup.has_all("two", floor)
 
 
-@pytest.mark.parametrize("named", [[], ["other"]])
-def test_a_manual_trim_needs_a_store_of_the_backup_or_consent(stored, named):
+@pytest.mark.parametrize("is_emptied", [False, True])
+def test_a_manual_trim_keeps_the_end_that_a_store_has_lost_until_the_archiver_has_run(stored, is_emptied):
+    backup, at, floor = stored
+    stores = [word for name in ("one", "two") for word in ("--store", backup.url(name))]
+    first = backup.path("two", at)
+    for path in sorted(first.parent.iterdir()):
+        if is_emptied or path > first:
+            path.unlink()
+    refusal = trim(floor, *stores)
+    assert refusal.is_refused and "restart the archiver" in refusal.text
+    backup.start("one", "two")
+    backup.cluster.run_until(lambda: backup.has_all("two", floor))
+    assert trim(floor, *stores).code == 0
+
+
+@pytest.mark.parametrize("named", [[], ["other"], ["one"], ["one", "one"], ["two", "other"]])
+def test_a_manual_trim_needs_each_store_of_the_backup_or_consent(stored, named):
     backup, _, floor = stored
     stores = [word for name in named for word in ("--store", backup.url(name))]
     refusal = trim(floor, *stores)

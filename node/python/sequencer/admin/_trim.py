@@ -59,19 +59,23 @@ def _verify_stored_log(admin: Admin, leader: NodeStatus, floor: int) -> None:
     try:
         stores = (ObjectStore(url, environment=admin.environment) for url in connection.stores)
         named = [LogArchive(store, cluster=connection.cluster) for store in stores]
-        # Through a tunnel or another mount, a store has another URL than its hold.
         archives = [one for one in named if store_name(one.store) in held]
-        archives = archives or [one for one in named if one.has_log()]
+        if len({store_name(one.store) for one in archives}) < (needed := max(len(held), 1)):
+            # Through a tunnel or another mount, a store has another URL than its hold.
+            archives += [one for one in named if one not in archives and one.has_log()]
         # Without a source, a repair only reads.
-        gaps = [(one.store, gap) for one in archives for gap in repair_log(one, Span(first, end)).missing]
+        gaps = [(one, gap) for one in archives for gap in repair_log(one, Span(first, end)).missing]
+        ends_early = any(not one.has_log() or one.end() < gap.end for one, gap in gaps[:1])
     except SequencerError as error:
         step = Step("Check the URLs of the stores, and this host's credentials for them.")
         raise refusal("store_unreadable", str(error), step) from error
-    if not archives:
+    if len({store_name(one.store) for one in archives}) < needed:
         step = Step(f"Name {' and '.join(held) or 'the stores of the archiver'} with --store.")
-        raise refusal("no_store_named", "Its stored copy must be verified first.", step)
+        raise refusal("no_store_named", "Each stored copy must be verified first.", step)
     if gaps:
-        store, gap = gaps[0]
-        why = f"{store.location} has no readable copy of the log from {gap.first} to {gap.end}."
+        archive, gap = gaps[0]
+        why = f"{archive.store.location} has no readable copy of the log from {gap.first} to {gap.end}."
         step = Step("Store it again from the nodes with {command}.", "backup verify", ("--repair",))
+        if ends_early:
+            step = Step("Start or restart the archiver, which copies the end of the log again.")
         raise refusal("store_damaged", why, step)
