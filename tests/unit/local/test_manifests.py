@@ -329,12 +329,60 @@ def test_a_source_may_publish_what_its_method_returns(printed):
         'config = {database = "${URL}", secret_key = "MARKED"}',
         'config = {database = "${URL}", other = "host=db password=MARKED"}',
         'config = {database = "${URL}", hook = "https://example.com/in?token=MARKED"}',
+        *(
+            f'config = {{database = "${{URL}}", other = "{text}"}}'
+            for text in (
+                *("Server=db;Uid=u;Password=MARKED;", "Uid=u;Pwd=MARKED", "host=db password = MARKED"),
+                *(
+                    "postgresql://me@corp:MARKED@db/x",
+                    "postgresql://me:a/MARKED@db/x",
+                    "https://MARKED@git/x",
+                ),
+                *(
+                    f"https://h/x?a=1&{name}=MARKED"
+                    for name in ("access_token", "api_key", "client_secret", "sig")
+                ),
+                "Authorization: Bearer MARKED",
+            )
+        ),
+        *(
+            f'config = {{database = "${{URL}}", {line}}}'
+            for line in ("password = 7731", 'api_keys = ["MARKED"]')
+        ),
+        *(
+            f'config.database = "${{URL}}"\nenv = [{{name = "{name}", value = "MARKED"}}]'
+            for name in ("SEQUENCER_STORE_KEY", "AZURE_STORAGE_ACCOUNT_KEY", "DB_PASS")
+        ),
+        'config.database = "${URL}"\nargs = ["--store=s3://key:MARKED@bucket"]',
     ],
 )
 def test_a_secret_is_refused(printed, lines):
     add("readers.other", f'entrypoint = "more:Rows"\n{lines}')
     out, err = printed(code=ExitCode.CONFIGURATION)
     assert "--secret" in err and "MARKED" not in out + err
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["https://host:8443/users/@ann", "postgresql://ann@db/bank", "bypass=1", "select 1 where token = $1"],
+)
+def test_a_text_that_only_resembles_a_secret_passes(printed, text):
+    add(
+        "readers.other",
+        f'entrypoint = "more:Rows"\nconfig.database = "${{URL}}"\nenv = [{{name = "X", value = "{text}"}}]',
+    )
+    assert specs(printed().out)["other"]["env"][0]["value"] == text
+
+
+def test_a_secret_in_a_comment_or_in_the_table_of_the_cluster_is_refused(printed):
+    Path("other.toml").write_text('database = "${URL}"\n# password = "MARKED"\n')
+    add("readers.other", 'entrypoint = "more:Rows"\nconfig = "other.toml"')
+    out, err = printed(code=ExitCode.CONFIGURATION)
+    assert "line 2" in err and "MARKED" not in out + err
+    Path("other.toml").write_text('database = "${URL}"\n')
+    add("cluster", 'backup.stores = ["s3://books?secret_access_key=MARKED"]')
+    out, err = printed(code=ExitCode.CONFIGURATION)
+    assert "backup.stores" in err and "MARKED" not in out + err
 
 
 def test_a_variable_may_stand_for_a_secret_but_loses_its_default(printed):

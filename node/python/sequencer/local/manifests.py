@@ -47,7 +47,7 @@ from sequencer.http_gateway.tokens import check_key_source
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._dev_manifests import with_dev_defaults
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
-from sequencer.local._manifest_secrets import refuse_secrets, without_default_secrets
+from sequencer.local._manifest_secrets import refuse_secrets, refuse_secrets_in, without_default_secrets
 from sequencer.local._manifest_sizes import cluster_sizes, note_cluster_needs, service_sizes
 from sequencer.local._resource_check import check_resource, with_quantities
 from sequencer.local._toml_text import toml_text
@@ -508,6 +508,7 @@ def _resource(kind: str, entry: Entry, spec: dict[str, Any]) -> str:
         "metadata": {"name": entry.name},
         "spec": with_quantities(spec, schemas()[kind]["properties"]["spec"]),
     }
+    refuse_secrets_in(entry, spec)
     try:
         check_resource(resource)
         return yaml_text(resource)
