@@ -97,6 +97,23 @@ def test_many_light_callers_get_the_capacity(seed):
     assert sum(count for (_, end), count in results.items() if end == "answered") >= 0.9 * 60 * stage.capacity
 
 
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("sessions", ["a", "ab"])
+def test_only_the_first_of_a_series_of_bursts_costs_a_light_caller(seed, sessions):
+    stage, results = Stage(seed, capacity=(5, 10, 40, 300)[seed]), Counter()
+    light = {(one, "light"): 0.5 / stage.capacity for one in sessions}
+    for number in range(6):
+        # Each burst is the work of 16 s.
+        found = stage.run(0.1, {(one, "heavy"): 160 / len(sessions) for one in sessions}) + stage.run(
+            24, light
+        )
+        results += found if number else Counter()
+    assert results["light", "answered"] > 0 == results["light", "shed"] + results["light", "late"]
+    assert results["heavy", "answered"] > 0 == results["heavy", "late"]
+    stage.run(40, light)
+    assert not any(one.may_shed for one in stage.backlogs.values())
+
+
 @pytest.mark.parametrize("seed", range(30))
 def test_pauses_at_half_of_the_capacity_shed_nothing(seed):
     stage, rates = stage_of(seed), {("a", ""): 0.5}

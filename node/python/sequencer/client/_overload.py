@@ -6,10 +6,12 @@
 3. The expected wait is the number of these messages, divided by the rate at which the service has taken them. Messages
    of other senders lower that rate, so sessions need not know of each other.
 4. A call is shed if that wait exceeds a share of its timeout. The share falls with the messages of its caller.
+5. After an overload, the session keeps following the service for a while, and remembers its capacity. So the next burst
+   is shed as it arrives, before a new rate is known.
 
-Invariant: a pause alone sheds nothing. The rate needs several steps of progress, and leaves out the longest one.
-While the service catches up afterwards, each caller counts as light. Once a call was shed, the rate is known to be the
-capacity, and all steps count.
+Invariant: a pause sheds nothing, unless the service was just overloaded. The rate needs several steps of progress, and
+leaves out the longest one. While the service catches up afterwards, each caller counts as light. In an overload, the
+rate is known to be the capacity, and all steps count.
 Invariant: a service that no call has waited for sheds nothing, however late it reports its progress.
 """
 
@@ -34,6 +36,9 @@ _CATCHING_UP: Final = 0.8
 _STEPS_MIN: Final = 4
 _STEPS_MAX: Final = 32
 _PAUSE_STEPS: Final = 5
+_QUEUE_S: Final = 2.0
+"""A longer wait shows an overload also to a session that sheds nothing, if no pause explains it."""
+_MEMORY_S: Final = 30.0
 _MESSAGES_MAX: Final = 1 << 17
 _STALE_S: Final = 60.0
 """While a service is down, these two bound the memory, and the time in which an idle session asks the leader."""
@@ -61,17 +66,19 @@ class _Pace:
         rate: Messages per second; 0 while it is unknown.
         stepped_s: End of the last step.
         added: Number of new messages since then.
+        longest_s: Longest time without progress.
         is_capacity: Whether the service is known to have more work than it can do.
         is_catching_up: Whether it works off a backlog, although nothing was shed.
     """
 
     def __init__(self, now_s: float) -> None:
         self._steps: deque[_Step] = deque(maxlen=_STEPS_MAX)
-        self.rate, self.stepped_s, self.added = 0.0, now_s, 0
+        self.rate, self.stepped_s, self.added, self.longest_s = 0.0, now_s, 0, 0.0
         self.is_capacity = self.is_catching_up = False
 
     def note(self, taken: int, now_s: float) -> None:
         steps, step_s = self._steps, now_s - self.stepped_s
+        self.longest_s = max(self.longest_s, step_s)
         if not self.is_capacity and step_s * len(steps) > _PAUSE_STEPS * sum(one.seconds for one in steps):
             # The steps before a pause may show only how fast the calls came.
             steps.clear()
@@ -97,12 +104,14 @@ class Backlog:
         self._messages: dict[int, _Message] = {}
         self._callers: Counter[str] = Counter()
         self._pace: _Pace | None = None
-        self._waited_s = 0.0
+        self._waited_s = self._looked_s = 0.0
+        self._capacity = self._overloaded_s = 0.0
+        """The rate of the last overload that has ended, while it is remembered; and the last sign of an overload."""
 
     @property
     def may_shed(self) -> bool:
         """Whether the service has been behind for so long that its rate is known."""
-        return self._pace is not None and self._pace.rate > 0
+        return bool(self._capacity) or (self._pace is not None and self._pace.rate > 0)
 
     def add(self, number: int, caller: str, position: int | None = None) -> None:
         """Count a message, by its number in the session."""
@@ -130,13 +139,24 @@ class Backlog:
         """
         taken, seen_s = self._settle(reached, settled, now_s)
         self._waited_s = now_s - min(seen_s, default=now_s)
+        # A service that has become much faster gets a new measurement.
+        if (
+            now_s > self._overloaded_s + _MEMORY_S
+            or taken > 3 * self._capacity * (now_s - self._looked_s) + 3
+        ):
+            self._capacity = 0.0
+        self._looked_s = now_s
         if self._pace is None:
             self._pace = _Pace(now_s)
-            return bool(self._messages)
+            return bool(self._messages or self._capacity)
         self._pace.note(taken, now_s)
+        if self._waited_s > max(_QUEUE_S, _PAUSE_STEPS * self._pace.longest_s):
+            self._pace.is_capacity, self._overloaded_s = True, now_s
         if not self._messages or (taken and not self._waited_s):
+            if self._pace.is_capacity and self._pace.rate:
+                self._capacity = self._pace.rate
             self._pace = None
-            return False
+            return bool(self._capacity)
         return now_s < max([self._pace.stepped_s, *seen_s]) + _STALE_S
 
     def _settle(self, reached: int, settled: int, now_s: float) -> tuple[int, list[float]]:
@@ -156,12 +176,17 @@ class Backlog:
     def excess_wait_s(self, caller: str, timeout_s: float) -> float:
         """Return the expected wait of a new call if it must be shed; otherwise 0."""
         pace, count = self._pace, len(self._messages)
-        if pace is None or not pace.rate or self._waited_s < _LATE_SHARE * timeout_s:
+        own = self._callers[caller]
+        if pace is not None and pace.rate and self._waited_s >= _LATE_SHARE * timeout_s:
+            own *= not pace.is_catching_up
+            wait_s = min(count / pace.rate, self._waited_s * (1 + (count / _TRUSTED) ** 2))
+        elif self._capacity:
+            wait_s = count / self._capacity
+        else:
             return 0.0
-        own = 0 if pace.is_catching_up else self._callers[caller]
-        share = _HEAVY_SHARE + (_LIGHT_SHARE - _HEAVY_SHARE) * _HALFWAY / (_HALFWAY + own)
-        wait_s = min(count / pace.rate, self._waited_s * (1 + (count / _TRUSTED) ** 2))
-        if wait_s <= share * timeout_s:
+        if wait_s <= (_HEAVY_SHARE + (_LIGHT_SHARE - _HEAVY_SHARE) * _HALFWAY / (_HALFWAY + own)) * timeout_s:
             return 0.0
-        pace.is_capacity = True
+        self._overloaded_s = self._looked_s
+        if pace is not None:
+            pace.is_capacity = True
         return wait_s
