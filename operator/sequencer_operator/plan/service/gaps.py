@@ -92,9 +92,9 @@ def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claims: Mappi
     # The reports of pods that are being replaced say nothing about the request.
     has_failed = (canary.phase == "Failed" or differs) and len(_current(trial)) == len(trial.pods)
     if canary.phase != "Promoting" and (has_failed or _cannot_start(trial)):
-        advice = (
-            find_advice(pod.trouble, facts.owner.namespace, pod.trouble_code) for pod in _current(trial)
-        )
+        troubles = [(pod.trouble, pod.trouble_code) for pod in _current(trial)]
+        troubles += [] if trial.set is None else [(trial.set.refused, "")]
+        advice = (find_advice(trouble, facts.owner.namespace, code) for trouble, code in troubles)
         steps = dict.fromkeys(one.next_step for one in advice if one is not None)
         return Gap("Failed", " ".join((claim.message, *steps)))
     return Gap(claim.reason, claim.message, needs_person=False)

@@ -385,6 +385,8 @@ def _claims(
         troubles[f"{facts.spec.replicas - len(facts.pods)} without a pod"] = facts.set.refused
     troubles = {name: trouble for name, trouble in troubles.items() if trouble}
     logs = "kubectl logs" if any(pod.waits_for for pod in facts.pods) else "kubectl logs --previous"
+    if any(pod.trouble and not pod.kube_node for pod in facts.pods):
+        logs = "kubectl describe pod"
     unknown = Advice("ReplicasNotReady", f"Fix the reported problem, or see `{logs}`.")
     codes = dict(found.values())
     own = (
