@@ -1,7 +1,8 @@
 """Measures one HTTP gateway with 10,000 event streams. Prints lines of JSON.
 
 The row `resume` has the longest wait of a request while all streams come back at once from a killed process. The row
-`unread` has the memory while no client reads. The kernel's share comes from /proc/net/tcp, so this needs Linux.
+`unread` has the memory while no client reads. The kernel's share comes from /proc/net/tcp, so this needs Linux. Clients
+with larger receive buffers than these can raise that share to 64 KiB for each stream.
 """
 
 import argparse
@@ -152,17 +153,16 @@ async def unread(site: Site, session: Session, count: int) -> dict[str, float]:
         for transfer in transfers:
             session.publish_nowait(transfer)
         await session.call("shop", last, Booked, timeout_s=_LIMIT_S)
-        peak, used_s = (0, 0, 0), -1.0
+        peak, used_s = (0, 0, 0, 0), -1.0
         while _cpu_s(gateway) - used_s > 0.05:
             used_s = _cpu_s(gateway)
             await asyncio.sleep(2)
-            resident, queued = process.memory_info().rss, sum(unsent_bytes(gateway.port))
-            peak = max(peak, (resident + queued, resident, queued))
-        still_open = len(unsent_bytes(gateway.port))
+            resident, queued = process.memory_info().rss, unsent_bytes(gateway.port)
+            peak = max(peak, (resident + sum(queued), resident, sum(queued), len(queued)))
     gateway.process.kill()
-    sizes = dict(zip(("total_mib", "resident_mib", "kernel_mib"), peak, strict=True))
+    sizes = dict(zip(("total_mib", "resident_mib", "kernel_mib"), peak[:3], strict=True))
     sizes |= {"idle_mib": before, "budget_mib": OTHER_BYTES + count * STREAM_BYTES}
-    return {"still_open": still_open} | {name: size / 2**20 for name, size in sizes.items()}
+    return {"open_at_peak": peak[3]} | {name: size / 2**20 for name, size in sizes.items()}
 
 
 def _start(site: Site) -> Gateway:
