@@ -21,7 +21,6 @@ _WAITING_MAX: Final = 50_000
 """More than a second of lines at full speed."""
 _LINES_AT_ONCE: Final = 256
 """The encoder holds the interpreter for this many lines."""
-_CLOSING_S: Final = 2.0
 
 
 class _Line(msgspec.Struct, gc=False):
@@ -58,10 +57,10 @@ class AccessLog:
             _Line(datetime.now(UTC), self._gateway, caller, route, status, code, duration_us, position)
         )
 
-    def close(self) -> None:
-        """Write the last lines, unless nobody reads them."""
+    def close(self, timeout_s: float) -> None:
+        """Write the last lines, unless nobody reads them in time."""
         self._closing.set()
-        self._thread.join(_CLOSING_S)
+        self._thread.join(timeout_s)
 
     def _keep_writing(self) -> None:
         encode, lines, is_last, has_failed = msgspec.json.Encoder().encode_lines, self._lines, False, False

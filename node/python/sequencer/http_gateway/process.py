@@ -127,7 +127,7 @@ class HttpProcess:
             if server is not None:
                 await server.close(0.0)
             if access_log is not None:
-                access_log.close()
+                access_log.close(timeout_s=2.0)
             await cluster.close()
             await client.close()
 
