@@ -48,7 +48,7 @@ def _error_of(reply: Reply, service: int | str, position: Position, what: str) -
         problem = Problem("too_many_keys", text, facts, (step,))
         return problem.error(BackpressureError, retry_after_s=reply.wait_s or 60.0, kind=problem.code)
     if reply.state == "key_reused":
-        text = f"A request with the key {reply.key!r} has run in service {service}, and this {what} differs."
+        text = f"Service {service} has run another request with the key {reply.key!r}, and not this {what}."
         step = Step(
             "If this is a repeat, send the first message unchanged, which returns its answer: with another key, it "
             "would run twice. Different requests need different keys."
