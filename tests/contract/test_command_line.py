@@ -5,6 +5,7 @@ Input: the parsers of `sequencer` and `kubectl sequencer`, the pages and the sou
 
 import ast
 import re
+import shlex
 import subprocess
 from collections import defaultdict
 from dataclasses import fields
@@ -14,7 +15,9 @@ from typing import get_args, get_origin
 import pytest
 from reference.command_tree import APPS, PROGRAM, commands
 from sequencer.cli.connection import ConnectionOptions
+from sequencer_operator.plan.service.command import arguments
 from support.command_lines import fault, in_page, in_prose, in_python, in_shell
+from support.operator.versions import OLD, facts_of
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "node" / "python" / "sequencer"
@@ -68,6 +71,11 @@ def test_each_command_has_an_example_of_itself_that_parses():
         assert not fault(line, is_whole=True), line
         # The parser of the plugin would take the value of another command's -n for a namespace.
         assert command.program == PROGRAM or not re.search(r" -n \d", line), line
+
+
+def test_the_command_in_the_pod_of_an_http_gateway_parses():
+    words = [re.sub(r"\$\(\w+\)", "1", one) for one in arguments(facts_of(OLD | {"kind": "Http"}))]
+    assert not fault(shlex.join(words), is_whole=True)
 
 
 def test_each_argument_and_option_has_a_help_text():
