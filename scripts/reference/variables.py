@@ -14,6 +14,10 @@ _WITHOUT_OPTION = {
         "Kubernetes, in the arguments of a pod",
         "Address of the pod's Kubernetes node. The operator sets it, so that a replica reads from a member there.",
     ),
+    "SEQUENCER_DEV_ISSUER": (
+        "`sequencer http`",
+        "The public key of `sequencer token`, which `manifests --dev` sets. A gateway with `tokens` refuses it.",
+    ),
     "SEQUENCER_GROUP_ACCESS": (
         "all processes",
         "`1` admits the group of the files, which are [private](security.md#files) by default.",

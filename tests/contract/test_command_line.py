@@ -25,7 +25,7 @@ ALL = [command for program in APPS for command in commands(program)]
 
 LOCAL = {
     *("new", "manifests", "node", "dev", "lint", "stat", "log verify", "backup new-key", "backup salvage"),
-    *("profile list", "profile show", "profile use", "profile delete"),
+    *("token", "profile list", "profile show", "profile use", "profile delete"),
 }
 """Commands that talk to no cluster. Every other one needs the connection options."""
 ABOUT_OLD_SPELLINGS = ("CHANGELOG.md", "docs/reference/commands", "docs/decisions/")

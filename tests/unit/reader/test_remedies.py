@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from sequencer._problems import Problem, Step
-from sequencer._records._reader_problems import decode_problem, encode_problem, recorded_without_values
+from sequencer._records._reader_problems import change_text, decode_problem, encode_problem
 from sequencer._text._quotes import quoted, without_values
 from sequencer.errors import ConfigError, UndecodableError
 from sequencer.object_store._bucket_errors import ColdObjectError
@@ -29,7 +29,9 @@ def test_a_problem_of_any_length_keeps_its_code_its_facts_and_its_steps(text, ti
 @given(st.text(), st.integers(1, 500))
 def test_a_problem_without_its_values_keeps_its_steps(value, times):
     problem = Problem("delivery_failed", f"It has failed: {quoted('marked' + value * times)}.", {}, STEPS)
-    found = decode_problem(without_values(recorded_without_values(encode_problem(problem))), "reader_stopped")
+    found = decode_problem(
+        without_values(change_text(encode_problem(problem), without_values)), "reader_stopped"
+    )
     assert (found.text.rstrip("."), found.advice()) == ("It has failed: «…»", problem.advice())
 
 

@@ -9,10 +9,10 @@ up to release 0.3.0 show the whole as a sentence, and readers of those releases 
 import contextlib
 import json
 import re
+from collections.abc import Callable
 from typing import Final
 
 from sequencer._problems import Problem, steps_of
-from sequencer._text._quotes import without_values
 from sequencer._wordings import Wording
 
 _BYTES_MAX: Final = 1024
@@ -40,11 +40,11 @@ def decode_problem(recorded: str, code: str) -> Problem:
     return Problem(code, text.rstrip(), {}, steps_of("".join(advice)))
 
 
-def recorded_without_values(recorded: str) -> str:
-    """Return the text of a record without the values in it, and so with another LENGTH."""
+def change_text(recorded: str, change: Callable[[str], str]) -> str:
+    """Return the problem of a record with another TEXT, and its LENGTH."""
     if (found := _RECORDED.fullmatch(recorded)) is None:
         return recorded
-    text = without_values(recorded[: (length := min(int(found[3]), found.end(1)))])
+    text = change(recorded[: (length := min(int(found[3]), found.end(1)))])
     return f"{text}{recorded[length : found.start(3)]}{len(text)}{recorded[found.end(3) :]}"
 
 

@@ -16,7 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route as HttpRoute
 
 from sequencer._problems import problem_of
-from sequencer._records._reader_problems import recorded_without_values
+from sequencer._records._reader_problems import change_text
 from sequencer._text._quotes import without_values
 from sequencer.errors import UnavailableError
 from sequencer.node.access import Access, Permissions
@@ -119,7 +119,7 @@ def _serve(
 def _without_values(body: object) -> object:
     found = msgspec.to_builtins(body, builtin_types=(bytes,))
     for reader in found.get("readers") or ():
-        reader["problem"] = recorded_without_values(reader["problem"])
+        reader["problem"] = change_text(reader["problem"], without_values)
     found = without_values(found)
     for report in found.get("reports") or ():
         # A replica may send anything.
