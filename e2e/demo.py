@@ -131,7 +131,6 @@ def up() -> None:
     exchange.trade_restored(RATE_PER_S, functools.partial(release, exchange))
 
     step("Done. Everything is healthy, and keeps running.")
-    exchange.namespace.run("wait", "--for=condition=Ready", "seq,sms", "--all", "--timeout=180s")
     show(kubectl)
     say_how_to_look_further(exchange)
 
@@ -189,7 +188,10 @@ def release(exchange: Exchange, trading: Trading) -> None:
 
 
 def show(kubectl: Kubectl) -> None:
-    """Print the resources that a user checks first."""
+    """Wait until the resources are ready, and print them."""
+    kubectl.run(
+        "--namespace", NAMESPACE, "wait", "--for=condition=Ready", "seq,sms", "--all", "--timeout=180s"
+    )
     say(f"\n$ kubectl --namespace {NAMESPACE} get seq,sms")
     say(kubectl.run("--namespace", NAMESPACE, "get", "seq,sms").rstrip())
 
