@@ -28,7 +28,7 @@ UUID = "5f0c2e1a-7b1d-4c58-9a55-0e6f3d2b8c41"
 
 
 def signed(algorithm="RS256", header=None, **claims):
-    claims = {"iss": ISSUER, "aud": AUDIENCE, "sub": "ann", "exp": int(time.time()) + 600} | claims
+    claims = {"iss": ISSUER, "aud": AUDIENCE, "sub": "ann", "exp": int(time.time()) + 86_400} | claims
     claims = {name: value for name, value in claims.items() if value is not None}
     return jwt.encode(
         claims, jwt.Key.load(KEY, algorithm), algorithm, {"kid": "one"} if header is None else header
