@@ -1,5 +1,6 @@
 """The commands of `sequencer reader`, with a real node, a real reader, and a store in a directory."""
 
+import dataclasses
 import json
 import re
 import subprocess
@@ -188,7 +189,7 @@ def test_a_rebuild_is_ordered_only_if_the_reader_can_get_the_log(stage, tmp_path
             archiver.stop()
         wait_for(lambda: stage.admin.readers()[0].status.cursor > second or None, "the cursor")
         wait_for(lambda: stage.admin.leader().positions.snapshot > second or None, "a snapshot")
-        stage.admin.trim(second - 8)
+        Admin(dataclasses.replace(stage.admin.connection, stores=(store,))).trim(second - 8)
         text = stage.say(*rebuild, "--store", store, code=1)
         expect(text)
         assert f"rebuild journal --from {second} " in text

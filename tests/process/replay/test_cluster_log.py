@@ -82,7 +82,7 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys, monkeypatch)
 
         archiver = CopyProcess(cluster, None, url=url)
         try:
-            trim(cluster, connection, covered)
+            trim(cluster, replace(connection, stores=(url,)), covered)
         finally:
             archiver.stop()
         assert "--store" in printed("log", "dump", *nodes, code=ExitCode.FAILED)
