@@ -21,10 +21,12 @@ export function wrong() {
 }
 
 const { data: stream } = await client.GET("/events", { parseAs: "stream" });
+// Node.js cancels a body that nobody reads yet, once it has collected its response.
+const parts = stream!.pipeThrough(new TextDecoderStream());
 const answers = [await pay("first", 5), await pay("first", 5), await pay("second", 2)];
 const events: components["schemas"]["Booked"][] = [];
 let text = "";
-for await (const part of stream!.pipeThrough(new TextDecoderStream())) {
+for await (const part of parts) {
   const lines = (text + part).split("\n");
   text = lines.pop()!;
   events.push(...lines.filter((line) => line.startsWith("data: ")).map((line) => JSON.parse(line.slice(6))));
