@@ -129,6 +129,9 @@ async def resume(site: Site, session: Session, count: int, rate: int) -> dict[st
             done.touch()
         waits = await asyncio.wrap_future(probing)
     second.process.kill()
+    # The next row needs their files.
+    while any(one.is_connected for one in followers):  # noqa: ASYNC110  # 10,000 protocols have no common event
+        await asyncio.sleep(0.1)
     if any(one.keys != list(range(number, sent, count)) for number, one in enumerate(followers)):
         raise RuntimeError("A stream has a gap or a double.")
     return {
