@@ -128,7 +128,7 @@ def test_a_transfer_is_in_the_log_in_the_view_and_in_the_answer_to_find_base(clu
     seen = view(cluster)
     (entry,) = seen.history
     assert (entry.outcome, entry.start, entry.digest) == (SwitchOutcome.CONVERTED, at, "f" * 16)
-    assert (seen.version, seen.image, seen.held_from, seen.switch) == (2, "b", at, None)
+    assert (seen.version, seen.image, seen.held_from, seen.switch) == (2, "b", seen.registered_at, None)
     place = whereabouts(cluster)
     assert (place.base, place.epochs) == (Base(at, 2, 2, at), (OpenEpoch(2, 2, at, is_continued=True),))
     assert (place.end, place.schemas) == (cluster.log.end, (SchemaRow(3, 2, OwnerKind.CLASS, 0),))

@@ -56,6 +56,7 @@ pub use self::sessions::WINDOW;
 pub(crate) use self::sessions::{Hot, Sessions};
 pub use self::starts::Expected;
 pub use self::stores::{Restore, STORES_MAX, StoreHold};
+pub(crate) use self::versions::goes_back;
 pub use self::versions::{
     Base, HISTORY_MAX, ObjectionEntry, PendingSwitch, SwitchEntry, SwitchOutcome, Versions, Withdrawn,
 };

@@ -19,7 +19,7 @@ use sequencer_service::python::{
     BadInputs, Batch, Differs, Figures, HandlerGauge, PythonCopying, Skipping, Skips, Told, differs,
     settings, told,
 };
-use sequencer_service::{Divergence, Epoch, Halt, Head, Outbox, Place, Schema, Stop, Trouble, Unfit};
+use sequencer_service::{Divergence, Epoch, Halt, Head, Ids, Outbox, Place, Schema, Stop, Trouble, Unfit};
 use sequencer_wire::{Diverged, FrameKind, Rules};
 
 pub(crate) use context::{MachineContext, ServiceClock, locked};
@@ -206,6 +206,11 @@ impl Engine {
         Ok(sequencer_service::python::skips(&*self.engine()?))
     }
 
+    fn expect_skip(&self, at: u64, timer: u64) -> PyResult<()> {
+        self.engine()?.expect_skip(at, timer);
+        Ok(())
+    }
+
     /// Name the rules of an epoch; return False if the state has a part of it by earlier ones.
     fn expect_rules(&self, epoch: u32, rules: u16) -> PyResult<bool> {
         Ok(self.engine()?.expect_rules(epoch, Rules::read(rules)))
@@ -215,10 +220,12 @@ impl Engine {
         Ok(sequencer_service::python::skipping(&*self.engine()?))
     }
 
-    /// Return the next id, if the next frame would otherwise repeat one; 0 if not.
-    fn next_id(&self) -> PyResult<u64> {
+    /// Return the next id if the next frame would otherwise repeat one, or else 0; and whether its ids are dense.
+    fn ids(&self) -> PyResult<(u64, bool)> {
         let engine = self.engine()?;
-        Ok(engine.program.clock.get().ids().carried_to(engine.position()))
+        let position = engine.position();
+        let ids = engine.ids_at(position);
+        Ok((ids.carried_to(position), ids.is_dense_at(position)))
     }
 
     fn first_timer_ns(&self) -> PyResult<u64> {
@@ -366,8 +373,9 @@ impl Engine {
         index: usize,
         epochs: Vec<SavedEpoch>,
         reported: Vec<Differs>,
-        next_id: u64,
+        ids: (u64, bool),
     ) -> PyResult<Option<u32>> {
+        let (next_id, is_dense) = ids;
         let epoch =
             |(number, version, start, dropped, records, end_at, admitted, is_closed, rules): SavedEpoch| {
                 let mut outbox = Outbox::default();
@@ -397,17 +405,16 @@ impl Engine {
         };
         let epochs = epochs.into_iter().map(epoch).collect();
         let reported = reported.into_iter().map(report).collect();
-        match self.engine()?.start_at(Place {
-            version,
-            position,
-            time_ns,
-            mark,
-            index,
-            epochs,
-            reported,
-            next_id,
-        }) {
-            Ok(()) => Ok(None),
+        let mut engine = self.engine()?;
+        match engine.start_at(Place { version, position, time_ns, mark, index, epochs, reported, next_id }) {
+            Ok(()) => {
+                engine
+                    .program
+                    .clock
+                    .get()
+                    .set_ids(Ids::new(next_id, is_dense || position <= Ids::DENSE_FROM));
+                Ok(None)
+            }
             Err(Unfit::Owes(epoch)) => Ok(Some(epoch)),
             Err(Unfit::Damaged) => {
                 Err(PyValueError::new_err("the snapshot refers to an epoch that it does not contain"))

@@ -436,8 +436,17 @@ impl<P: Program> Engine<P> {
             index: self.state.epochs.index,
             epochs: self.state.epochs.known.clone(),
             reported: self.state.reported().copied().collect(),
-            next_id: self.program.ids().carried_to(self.position),
+            next_id: self.ids_at(self.position).carried_to(self.position),
         }
+    }
+
+    /// Returns the source of ids once the current epoch has reached a position.
+    #[must_use]
+    pub fn ids_at(&self, position: u64) -> Ids {
+        let position = position.min(self.state.epochs.next_start());
+        let is_wide = |epoch: &Epoch| epoch.rules < Rules::Exact && epoch.start < position;
+        let ids = self.program.ids();
+        if self.state.epochs.current().is_some_and(is_wide) { ids.widened_at(position) } else { ids }
     }
 
     /// Continues from a place. Its version may differ from that of this replica, if no epoch of this version has begun there, or if the log contains the end
@@ -470,7 +479,7 @@ impl<P: Program> Engine<P> {
         self.state.epochs.index = place.index;
         self.state.load_reported(place.reported);
         (self.position, self.began_at, self.time_ns) = (place.position, place.position, place.time_ns);
-        self.program.set_ids(Ids::from(place.next_id));
+        self.program.set_ids(Ids::new(place.next_id, false));
         if self.is_registered() {
             if self.settings.progress_bytes > 0 {
                 self.mark = place.mark.min(self.mark_after(place.position));

@@ -1,7 +1,9 @@
 //! Ids that handlers take. They come from the position of the input, so every replica gives the same ones.
 //!
-//! Invariant: ids increase. A frame has at least 48 bytes, so the handlers at one frame can take 49,152 ids before they reach those of the next frame.
-//! Beyond that, the following frames continue the count, and snapshots carry it.
+//! Invariant: ids increase. If the handlers at one frame reach the ids of the next one, the following frames continue the count, and snapshots carry it.
+//!
+//! Each byte of log stands for 1,024 ids, so the gap of a second restore would take them beyond 2^53, where JSON needs text. Dense ids avoid that: behind
+//! [`Ids::DENSE_FROM`], a byte stands for one id.
 
 const IDS_PER_CALL_BITS: u32 = 10;
 
@@ -14,13 +16,17 @@ pub struct Ids {
     at: u64,
     /// Number of ids taken there since the last [`Self::renewed`].
     taken: u64,
+    is_dense: bool,
 }
 
 impl Ids {
+    /// 6 TiB: behind the start of a first restore, and low enough to leave dense ids below 2^53 for 2 PiB more.
+    pub const DENSE_FROM: u64 = 3 << 41;
+
     /// Returns a source whose ids are at least `next`.
     #[must_use]
-    pub fn from(next: u64) -> Self {
-        Self { next, at: 0, taken: 0 }
+    pub fn new(next: u64, is_dense: bool) -> Self {
+        Self { next, at: 0, taken: 0, is_dense }
     }
 
     /// Returns a new id for the input at a position; `None` if it has taken 1,024.
@@ -31,7 +37,7 @@ impl Ids {
         if self.taken >> IDS_PER_CALL_BITS != 0 {
             return None;
         }
-        let id = self.next.max(position << IDS_PER_CALL_BITS);
+        let id = self.next.max(self.first_at(position));
         (self.next, self.taken) = (id + 1, self.taken + 1);
         Some(id)
     }
@@ -42,9 +48,26 @@ impl Ids {
         Self { taken: 0, ..self }
     }
 
+    /// Returns a source whose ids from a position on are above all dense ones. So dense ids end for good, unless they have not begun there.
+    #[must_use]
+    pub fn widened_at(self, position: u64) -> Self {
+        Self { is_dense: self.is_dense && position <= Self::DENSE_FROM, ..self }
+    }
+
+    /// Returns whether the ids at a position differ from those of earlier releases.
+    #[must_use]
+    pub fn is_dense_at(&self, position: u64) -> bool {
+        self.is_dense && position > Self::DENSE_FROM
+    }
+
     /// Returns the next id if the input at a position would otherwise repeat one; 0 if not.
     #[must_use]
     pub fn carried_to(self, position: u64) -> u64 {
-        if self.next > position << IDS_PER_CALL_BITS { self.next } else { 0 }
+        if self.next > self.first_at(position) { self.next } else { 0 }
+    }
+
+    fn first_at(&self, position: u64) -> u64 {
+        let wide = if self.is_dense { position.min(Self::DENSE_FROM) } else { position };
+        (wide << IDS_PER_CALL_BITS) + (position - wide)
     }
 }

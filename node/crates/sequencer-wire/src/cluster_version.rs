@@ -17,6 +17,8 @@ impl ClusterVersion {
     pub const STRICT: Self = Self(5);
     /// First version with the fence of a site that has stood still, and with numbered rules for each epoch.
     pub const FENCE: Self = Self(6);
+    /// First version with repairs, and with a switch to the version that is active.
+    pub const REPAIRS: Self = Self(6);
     /// Newest version that this software supports.
     pub const NEWEST: Self = Self::FENCE;
 

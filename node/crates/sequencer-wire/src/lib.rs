@@ -59,7 +59,7 @@ pub use record::{
 };
 pub use record::{Build, Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
 pub use record::{Expectation, FenceReport, ServiceStart};
-pub use record::{InvariantsChecked, ViolationAccepted};
+pub use record::{InvariantsChecked, RepairWanted, ViolationAccepted};
 pub use record::{
     Lookup, OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState,
     group_id,

@@ -33,7 +33,7 @@ pub use self::starts::{Expectation, ServiceStart};
 pub use self::stores::{FenceReport, RestoreMode, RestoreRecord, StoreName, Stored};
 pub use self::switches::{
     ActiveImage, Converted, ExportPart, ExportPlace, ExportPurpose, ExportWanted, Exported, Objection,
-    SchemaLimit, SwitchKind, SwitchMethod, SwitchRecord, Void, VoidReason, Withdrawal,
+    RepairWanted, SchemaLimit, SwitchKind, SwitchMethod, SwitchRecord, Void, VoidReason, Withdrawal,
 };
 
 named! {
@@ -116,6 +116,8 @@ named! {
         InvariantsChecked(body: InvariantsChecked<'a>) "invariants_checked" since 6, Carrier::Typed(30);
         /// An administrator lets a service go on that has halted at violated invariants.
         ViolationAccepted(body: ViolationAccepted) "violation_accepted" since 6, Carrier::Typed(31);
+        /// The replicas of a version shall compute the state again, from the base of an epoch. Only a `switch` makes it the state of the service.
+        RepairWanted(body: RepairWanted) "repair_wanted" since 6, Carrier::Typed(32);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");

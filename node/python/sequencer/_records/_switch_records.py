@@ -9,7 +9,7 @@ A field `request` is the position of the `switch` or `export_wanted` record that
 """
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -23,6 +23,8 @@ from sequencer.types import FrameKind, Position
 
 SWITCH_CLUSTER_VERSION: Final = 3
 """Cluster version that all these records need."""
+REPAIR_CLUSTER_VERSION: Final = 6
+"""Cluster version that a repair needs, and any other switch to the version that is active."""
 TEXT_BYTES_MAX: Final = 1024
 """Largest size of a text field. `encode` shortens the explanations `text` and `problem`, and refuses other texts."""
 PART_BYTES_MAX: Final = 60 << 10
@@ -45,6 +47,8 @@ class SwitchKind(StrEnum):
     """Older code continues."""
     REWIND = "rewind"
     """The version before returns with its own state. Only the history has this kind, for a `rollback` frame."""
+    REPAIR = "repair"
+    """The next version, which may be the active one, has computed the state again, and exports it itself."""
 
 
 class SwitchMethod(StrEnum):
@@ -152,6 +156,32 @@ class ExportWanted(Struct, frozen=True, kw_only=True):
 
     purpose: ExportPurpose
     version: int
+
+
+class RepairWanted(Struct, frozen=True, kw_only=True):
+    """Request to the replicas of a version to compute the state again. It replaces the request before it.
+
+    Attributes:
+        version: Version of the code; 0 only ends the request before.
+        position: Position of the base of `epoch`, which is the wrong one.
+        compares: 1 if an active replica can export the present state, for a comparison.
+    """
+
+    version: int
+    position: int = 0
+    epoch: int = 0
+    compares: int = 0
+
+
+def epoch_consent(epoch: int) -> str:
+    """Return the name by which a repair may replace what an epoch has computed; it stands in `may_lose`."""
+    return f"epoch-{epoch}"
+
+
+def repaired_epoch(may_lose: Iterable[str]) -> int:
+    """Return the epoch at whose base a repair begins, given the consents in its `switch` record."""
+    numbers = (one.removeprefix("epoch-") for one in may_lose if one.startswith("epoch-"))
+    return min((int(one) for one in numbers if one.isdecimal()), default=0)
 
 
 class ExportPart(Struct, frozen=True, kw_only=True):
@@ -302,6 +332,7 @@ type Record = (
     | ActiveImage
     | InvariantsChecked
     | ViolationAccepted
+    | RepairWanted
 )
 
 _TYPES: Final[dict[str, type[Record]]] = {
@@ -316,6 +347,7 @@ _TYPES: Final[dict[str, type[Record]]] = {
     "image": ActiveImage,
     "invariants_checked": InvariantsChecked,
     "violation_accepted": ViolationAccepted,
+    "repair_wanted": RepairWanted,
 }
 RECORD_NAMES: Final = tuple(_TYPES)
 _NAMES: Final = {type_: name for name, type_ in _TYPES.items()}

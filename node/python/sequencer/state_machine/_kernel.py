@@ -372,6 +372,13 @@ class Kernel(Switching):
 
     def _load(self, body: ExactBody) -> None:
         saved = LogVersion.read(body.version)
+        if self._versions is None and saved.version == self.version != saved.runner:
+            # Replicas of a later version have returned to this code, which now continues their epoch by itself.
+            epochs = [
+                msgspec.structs.replace(one, version=self.version) if one.version == body.version else one
+                for one in body.epochs
+            ]
+            body = msgspec.structs.replace(body, version=self.version, epochs=epochs)
         if self._versions is None and saved.version != saved.runner == self.version:
             raise RejectedError(
                 f"this snapshot contains the state of {saved}, whose code this replica lacks: restart it with "
@@ -400,7 +407,7 @@ class Kernel(Switching):
             body.epoch_index,
             [epoch.values for epoch in body.epochs],
             body.reported,
-            body.next_id,
+            body.ids,
         )
         if owed is not None:
             raise RejectedError(

@@ -148,6 +148,13 @@ class ExactBody(Body, frozen=True, array_like=True):
     """See `RunningMachines`; 0 unless the epoch is exact."""
     timer_positions: list[int] = msgspec.field(default_factory=list)
     """For each of `timers`, the position of the input that has set it, or 0; empty if none is known."""
+    has_dense_ids: bool = False
+    """Whether a byte of log stands for one id at `position`; see `ids.rs`."""
+
+    @property
+    def ids(self) -> tuple[int, bool]:
+        """Its source of ids, for the engine."""
+        return self.next_id, self.has_dense_ids
 
 
 _DECODER = Decoder(ExactBody)
@@ -183,14 +190,14 @@ def pack(
         StorageError: From the result, if the rows of a table do not match their digest.
     """
     if tables:
-        layout, omitted = _FORMAT_TABLES_CONTINUED if is_continued else _FORMAT_TABLES, 2
+        layout, omitted = _FORMAT_TABLES_CONTINUED if is_continued else _FORMAT_TABLES, 3
     else:
         layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
         omitted = (
-            4 if body.handled else 5 if body.next_id else 6 if body.versions else 7 + (layout == _FORMAT)
+            5 if body.handled else 6 if body.next_id else 7 if body.versions else 8 + (layout == _FORMAT)
         )
-    if body.exact_since or body.timer_positions:
-        omitted = 0
+    if body.exact_since or body.timer_positions or body.has_dense_ids:
+        omitted = 0 if body.has_dense_ids else 1
     epochs = [
         one if one.later_rules else msgspec.structs.astuple(one)[: -1 if one.is_strict else -2]
         for one in body.epochs

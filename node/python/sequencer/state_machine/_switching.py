@@ -38,6 +38,7 @@ from sequencer.state_machine.exports import (
     Query,
     read_export,
     sample_queries,
+    short_hash,
 )
 from sequencer.state_machine.inputs import Divergence
 from sequencer.state_machine.tables import BaseTable
@@ -79,9 +80,14 @@ class Switching(Applying):
 
     def _count_migrations(self) -> int:
         """Return the number of methods with which this code converts the state of the version that it continues."""
+        marks = self._migrated_versions()
+        return marks.count(self.continued_version()) if marks else 0
+
+    def _migrated_versions(self) -> list[int]:
+        """Return the version that each method with `@migrates(from_version=...)` names."""
         specs = (cls._spec for cls in self._machines.classes)
-        marks = [key[:2] for spec in specs for key in (*spec.migrations, *spec.row_migrations)]
-        return marks.count(("from_version", self.continued_version())) if marks else 0
+        marks = (key for spec in specs for key in (*spec.migrations, *spec.row_migrations))
+        return [int(key[1]) for key in marks if key[0] == "from_version"]
 
     def attribute_facts(self) -> dict[str, AttributeFacts]:
         """Describe the attributes and the pending timers as `Export.attributes` does in the export that it continues.
@@ -232,6 +238,53 @@ class Switching(Applying):
         tables = table_entries(kept) + state.timers.entries([one.name for one in kept])
         return ExportDraft(export, body, tables, self._running_tables() if lower is None else lower(known))
 
+    def _fall_silent(self, epoch: int, rules: Rules) -> None:
+        """Let a new kernel compute an epoch of the past by its rules. It sends nothing; `take_kept` has its outputs."""
+        self.expect_rules(epoch, rules)
+        self._disown_epochs()
+        self.keep_outputs_of(None)
+        self._look()
+
+    def _disown_epochs(self) -> None:
+        self._native.follow_versions(set(), is_observer=False)
+        self._native.change_program(self._runner, self._machines.clock, UNKNOWN_VERSION, False)
+
+    def _expect_skip(self, position: int, timer: int = 0) -> None:
+        """Leave out an input that the kernel has not come to yet, or one firing of a timer there."""
+        self._native.expect_skip(position, timer)
+        if timer:
+            self._skipped_timers |= {timer}
+            self._machines.timers.avoid(self._skipped_timers)
+
+    def _take_counters(self, other: Self) -> None:
+        """Go on with the random numbers and the timer numbers of a kernel with the same code and position."""
+        for own, theirs in zip(self._machines.contexts, other._machines.contexts, strict=True):
+            own.random.state = theirs.random.state
+        queued, number = self._machines.clock.timers()
+        self._machines.clock.load(queued, max(number, other._machines.clock.timers()[1]))
+
+    def _draft_repair(self, k: int, *, leap: int) -> ExportDraft:
+        """Draft the export of a state that was computed again. The kernel does not change.
+
+        The wrong code may have drawn more random numbers, and may have set more timers. So the generators get new
+        seeds, and the numbers of timers leap.
+
+        Args:
+            k: Sequence of the last output in the log.
+        """
+        clock, generators = self._machines.clock, [one.random for one in self._machines.contexts]
+        states, (queued, number) = [one.state for one in generators], clock.timers()
+        clock.load(queued, number + leap)
+        for one in generators:
+            one.state = short_hash(f"{one.state} {self.position}".encode())
+        try:
+            draft = self._draft_export(self.version)
+        finally:
+            clock.load(clock.timers()[0], number)
+            for one, state in zip(generators, states, strict=True):
+                one.state = state
+        return draft._replace(export=msgspec.structs.replace(draft.export, k=k))
+
     @classmethod
     def continue_from(
         cls,
@@ -273,7 +326,7 @@ class Switching(Applying):
         ):
             converted, lost = continue_state(state, kernel._machines, version, former)
             digest = converted_digest(kernel._machines, converted)
-        place = (body.position, body.time_ns, body.mark, body.epoch_index, body.next_id)
+        place = (body.position, body.time_ns, body.mark, body.epoch_index, body.ids)
         kernel._begin(epoch, place, body.epochs, export.number)
         return Continued(kernel, digest, lost)
 
@@ -306,7 +359,7 @@ class Switching(Applying):
                 state = lower_state(state, self._machines, new, kernel._machines.classes, {})
             _, lost = continue_state(state, kernel._machines, new, self._machines.classes)
         position, time_ns, mark, index, epochs, _ = self._native.place()
-        place = (position, time_ns, mark, index, self._native.next_id())
+        place = (position, time_ns, mark, index, self._native.ids())
         kernel._begin(epoch, place, list(map(SavedEpoch.of, epochs)), self._acting)
         return Continued(kernel, 0, lost)
 
@@ -323,18 +376,18 @@ class Switching(Applying):
     def _begin(
         self,
         epoch: int | None,
-        place: tuple[int, int, int, int, int],
+        place: tuple[int, int, int, int, tuple[int, bool]],
         epochs: Sequence[SavedEpoch],
         before: int,
     ) -> None:
         """Start a new kernel whose state machines have continued a state.
 
         Args:
-            place: Position, time, mark, index of the current epoch, and next id in the kernel whose state it was.
+            place: Position, time, mark, index of the current epoch, and ids in the kernel whose state it was.
             epochs: Epochs of that kernel.
             before: Number of the version whose state it was.
         """
-        position, time_ns, mark, index, next_id = place
+        position, time_ns, mark, index, ids = place
         if epoch is None:
             # None of these epochs is this kernel's, also in its snapshots, and no promotion makes it answer.
             epochs = [
@@ -344,8 +397,7 @@ class Switching(Applying):
             if self.acting.version > LogVersion.read(before).version:
                 # A trial shows what the version would do in an epoch of its own, which gets the newest rules.
                 epochs = [it.with_rules(Rules.EXACT) if it.is_strict else it for it in epochs]
-            self._native.follow_versions(set(), is_observer=False)
-            self._native.change_program(self._runner, self._machines.clock, UNKNOWN_VERSION, False)
+            self._disown_epochs()
         else:
             # A `rollback` frame returns to the version of the epoch before. That epoch has the number 0 here, so that
             # the kernel ignores its outputs and progress, which the log may contain behind this position.
@@ -355,7 +407,7 @@ class Switching(Applying):
                 1,
             )
         rows = [it.values for it in epochs]
-        self._native.start_at(self._acting, position, time_ns, mark, index, rows, [], next_id)
+        self._native.start_at(self._acting, position, time_ns, mark, index, rows, [], ids)
         self._native.reload()
         self._start()
 
@@ -370,6 +422,7 @@ class Switching(Applying):
         position, time_ns, mark, index, epochs, reported = self._native.place()
         positions = [timers.positions.get(one.number, 0) for one in timers.listed]
         saved_epochs = list(map(SavedEpoch.of, epochs))
+        next_id, has_dense_ids = self._native.ids()
         body = ExactBody(
             service=self.service,
             version=self._acting,
@@ -383,10 +436,11 @@ class Switching(Applying):
             mark=mark,
             reported=[Divergence(*report) for report in reported],
             versions=versions,
-            next_id=self._native.next_id(),
+            next_id=next_id,
             handled=sorted(handled) if any(one.is_strict for one in saved_epochs) else [],
             tables_since=self._machines.tables_since,
             exact_since=self._machines.exact_since if self._is_exact else 0,
             timer_positions=positions if any(positions) else [],
+            has_dense_ids=has_dense_ids,
         )
         return with_machines(body, kept)

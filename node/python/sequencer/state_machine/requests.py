@@ -27,7 +27,8 @@ ANSWER_BYTES_MAX: Final = 512 << 10
 """Unlike the limit of the log, this is the same everywhere, so a service may refuse the request and go on."""
 NAME_LENGTH_MAX: Final = 255
 ROW_TYPES: Final = tuple[int, str, str], bytes
-_ANSWERED: Final = struct.Struct("<16x?HH")
+_DIGEST_BYTES: Final = 16
+_ANSWERED: Final = struct.Struct(f"<{_DIGEST_BYTES}x?HH")
 """Start of a key's row: the digest, whether it has an answer, and the schema id and version of that."""
 Name = Annotated[str, msgspec.Meta(max_length=NAME_LENGTH_MAX)]
 
@@ -105,6 +106,14 @@ class Requests[A](BaseTable):
         row: bytes = self._get_at((0, caller, key), 0)
         has_answer, schema_id, version = _ANSWERED.unpack_from(row)
         return (schema_id, version, row[_ANSWERED.size :]) if has_answer else None
+
+    def _replace_answer(self, caller: str, key: str, answer: Content) -> None:
+        """Give a key another answer for the rest of its lifetime, if it has one."""
+        for row_key, data, end_ns in self._scan(prefix=(0, caller, key)):
+            row: bytes = self._declared.rows.decode(data)
+            if _ANSWERED.unpack_from(row)[0]:
+                head = row[:_DIGEST_BYTES] + _ANSWERED.pack(True, *answer[:2])[_DIGEST_BYTES:]
+                self._put_until(row_key, head + answer[2], end_ns, None)
 
     def unanswered(self) -> Iterator[tuple[Request, datetime]]:
         """Yield key and caller of each request that waits for its answer, with its time; the oldest first."""

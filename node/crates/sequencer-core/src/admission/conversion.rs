@@ -2,6 +2,7 @@
 //!
 //! 1. A `switch` record at S uses up an epoch number. For a rollback, the leader first lowers the schemas of clients to the versions that the older code reads.
 //! 2. The old replicas send the outputs of the inputs before S, and export their state (`exports`). A halted version exports in front of the halting input.
+//!    For a repair, the new replicas export the state that they have computed again. The rules for that export are the same.
 //! 3. The new replicas convert the state, and vote with its digest. Enough equal votes give `converted`, and the new epoch begins at the position of the export.
 //! 4. Different digests, a failure, a cancellation or the deadline give `void`. The old epoch continues, and the leader raises the schemas again.
 //!
@@ -13,15 +14,15 @@
 
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
-    Body, Converted, FrameKind, LogVersion, Position, Record, Schema, SchemaLimit, SchemaOwner, StartState,
-    SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason,
+    Body, ClusterVersion, Converted, FrameKind, LogVersion, Position, Record, Schema, SchemaLimit,
+    SchemaOwner, StartState, SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason,
 };
 
 use super::sessions::check_range;
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
-use crate::ledger::{ServiceState, SwitchOutcome};
+use crate::ledger::{ServiceState, SwitchOutcome, goes_back};
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
 
@@ -35,9 +36,9 @@ const LOWERED_MAX: u64 = 256;
 impl Core {
     /// Invariant: a repeated request changes nothing, because the newest epoch is no longer the one that it names.
     pub(super) fn admit_switch(&mut self, service: u32, switch: &SwitchRecord<'_>, now: Now) -> Ruling {
-        check_switch(self.known_service(service)?, service, switch)?;
+        check_switch(self.known_service(service)?, service, switch, self.ledger.version())?;
         self.check_not_replaced()?;
-        let is_rollback = switch.kind == SwitchKind::Rollback;
+        let is_rollback = goes_back(switch.kind, switch.version, switch.continues);
         let limit = |limit: SchemaLimit| {
             let newest = self.schema_of_clients(limit.id).map(|(_, newest)| newest);
             let lowered_from = newest.filter(|newest| is_rollback && *newest > limit.version).unwrap_or(0);
@@ -178,8 +179,17 @@ impl Core {
     }
 }
 
-fn check_switch(state: &ServiceState, service: u32, switch: &SwitchRecord<'_>) -> Result<(), Refusal> {
-    check_range("kind of the switch", switch.kind as u64, 0, SwitchKind::Rollback as u64)?;
+fn check_switch(
+    state: &ServiceState,
+    service: u32,
+    switch: &SwitchRecord<'_>,
+    cluster: ClusterVersion,
+) -> Result<(), Refusal> {
+    // Only a transfer makes a base, and only replicas of this cluster version take one from their own version.
+    let may_repeat = cluster >= ClusterVersion::REPAIRS && switch.method == SwitchMethod::Transfer;
+    if !(may_repeat && switch.kind == SwitchKind::Repair) {
+        check_range("kind of the switch", switch.kind as u64, 0, SwitchKind::Rollback as u64)?;
+    }
     if state.newest_epoch != switch.seen {
         return Err(Refusal::EpochChanged { service, seen: switch.seen, newest: state.newest_epoch });
     }
@@ -191,8 +201,7 @@ fn check_switch(state: &ServiceState, service: u32, switch: &SwitchRecord<'_>) -
     }
     check_range("votes", switch.votes.into(), 1, VOTES_MAX)?;
     check_range("timeout in ns", switch.timeout_ns, TIMEOUT_NS.0, TIMEOUT_NS.1)?;
-    // Each replica would have to be both the one that exports and the one that converts.
-    if switch.version == state.current.version {
+    if switch.version == state.current.version && !(may_repeat && switch.kind != SwitchKind::Rollback) {
         return Err(Refusal::VersionActive { service, version: active });
     }
     Ok(())

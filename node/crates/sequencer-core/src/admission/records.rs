@@ -35,6 +35,10 @@ impl Core {
             Record::Image(image) => self.admit_image(service, &image, now),
             Record::InvariantsChecked(check) => self.admit_check(service, &check, now),
             Record::ViolationAccepted(consent) => self.admit_acceptance(service, consent, now),
+            Record::RepairWanted(wanted) => {
+                check_no_switch(self.known_service(service)?, service)?;
+                self.append_record(service, &Record::RepairWanted(wanted), false, now)
+            }
             Record::StoreAdded(name) => self.admit_store(name, now),
             Record::Stored(stored) => self.admit_stored(stored, now),
             Record::StoreReleased(name) => self.admit_store_release(name, now),

@@ -3,7 +3,7 @@
 //! 1. A registered service holds the log from its registration on. Its state can be recomputed only from there, because its replicas keep their snapshots on
 //!    disks that may be lost together with them. So a marker for a verified snapshot releases nothing. The hold in bytes of the registration releases nothing
 //!    either, except for 0: such a service needs no part of the log.
-//!    Only an export that is in the log or in the stores moves the hold: to the base of the service (`exports`, `conversion`).
+//!    Only an export that is in the log or in the stores moves the hold: to the base of the epoch before the current one, for a repair (`exports`, `conversion`).
 //!    A service that was announced holds the log from its start on, also before it registers (`starts`).
 //! 2. Deleting a service releases its hold. The leader appends the registration again, with a hold of 0 and a [`TickInterval`] that says so.
 //!    Members of every release understand that frame.

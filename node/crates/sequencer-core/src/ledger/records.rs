@@ -10,7 +10,7 @@ use sequencer_wire::{
 use super::services::{ServiceState, Switch};
 use super::versions::{
     Base, ExportRequest, OBJECTIONS_MAX, ObjectionEntry, PendingSwitch, REQUESTS_MAX, SwitchEntry,
-    SwitchOutcome, Versions,
+    SwitchOutcome, Versions, goes_back,
 };
 use super::{Fence, Ledger, part_key, push_bounded};
 
@@ -24,7 +24,8 @@ impl Ledger {
         body: &Body<'_>,
     ) {
         let record = Record::of(body, 0, 0).filter(|it| self.version >= it.variant().since);
-        let Some(record) = record.filter(|it| !matches!(it, Record::Unknown(_) | Record::ExportPart(_)))
+        let Some(record) = record
+            .filter(|it| !matches!(it, Record::Unknown(_) | Record::ExportPart(_) | Record::RepairWanted(_)))
         else {
             return;
         };
@@ -134,7 +135,7 @@ impl ServiceState {
         self.newest_epoch = epoch;
         let versions = self.versions_mut();
         versions.add(entry, current);
-        if switch.kind == SwitchKind::Rollback {
+        if goes_back(switch.kind, switch.version, switch.continues) {
             versions.limits = SchemaLimit::read_all(switch.schemas).collect();
         }
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{PinId, Position, ServiceHold, TickInterval};
+use sequencer_wire::{PinId, Position, Rules, ServiceHold, TickInterval};
 
 use super::services::ServiceState;
 use super::stores::{Restore, StoreHold};
@@ -72,7 +72,8 @@ impl Retention {
     /// Invariant: each store holds the log that it lacks. So while one has a hold, a service that reads archived log finds there whatever is trimmed.
     pub fn held_by(&self, service: &ServiceState) -> Option<Position> {
         let is_archived = self.archive_end().is_some() || mutations::is_active(Bug::TrustMissingArchive);
-        service.held_from().filter(|_| !(is_archived && service.reads_archive()))
+        let held = service.held_from().filter(|_| !(is_archived && service.reads_archive()))?;
+        Some(service.previous_base().filter(|it| *it >= self.floor).map_or(held, |it| it.min(held)))
     }
 }
 
@@ -116,6 +117,12 @@ impl ServiceState {
     /// Whether replicas of the service read the part of the log that is only in the archive.
     pub fn reads_archive(&self) -> bool {
         ServiceHold::read(self.hold_bytes_max).reads_archive
+    }
+
+    /// Base of the epoch before the current one, which a repair needs after a rollback. Epochs from before cluster version 6 keep none.
+    fn previous_base(&self) -> Option<Position> {
+        let base = self.versions.base.filter(|_| self.rules() >= Rules::Exact)?;
+        self.versions.base_before(&base, self.verified)
     }
 
     /// Start of the service's retention hold without an archive: its base, or else its registration. `None` if the service was deleted, or registered without a

@@ -18,6 +18,15 @@ pub(crate) const OBJECTIONS_MAX: usize = 16;
 /// Number of withdrawn versions remembered for each service.
 pub(crate) const WITHDRAWN_MAX: usize = 32;
 
+/// Whether a switch returns to older code. It then lowers the schemas of clients, and withdraws the version that it leaves.
+pub(crate) fn goes_back(kind: SwitchKind, version: u64, continues: u64) -> bool {
+    match kind {
+        SwitchKind::Promotion => false,
+        SwitchKind::Rollback | SwitchKind::Rewind => true,
+        SwitchKind::Repair => version < continues,
+    }
+}
+
 /// A switch that waits for `converted` or `void`. Its description is the last entry of the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PendingSwitch {
@@ -164,6 +173,18 @@ impl Versions {
         self.history.iter().rev().find(|entry| entry.epoch == epoch).map(Arc::as_ref)
     }
 
+    /// Base of the epoch before the one that a transfer has begun at `base`; `registered` for the first epoch. `None` if it has none, or the history lacks it.
+    pub(crate) fn base_before(&self, base: &Base, registered: Position) -> Option<Position> {
+        let mut begun =
+            self.history.iter().rev().filter(|entry| entry.epoch < base.epoch).filter_map(|entry| {
+                let SwitchOutcome::Converted { start, .. } = entry.outcome else { return None };
+                Some((entry.method == SwitchMethod::Transfer).then_some(start))
+            });
+        begun
+            .next()
+            .unwrap_or(self.history.first().is_some_and(|first| first.epoch == 2).then_some(registered))
+    }
+
     /// Whether replicas may wait for an export instead of having a state: a canary has asked for one, or a state has been converted.
     pub(crate) fn may_have_standbys(&self) -> bool {
         self.base.is_some()
@@ -191,7 +212,7 @@ impl Versions {
         self.limits.clear();
         let SwitchOutcome::Converted { start, .. } = entry.outcome else { return };
         self.allow(LogVersion::read(entry.version).code, "");
-        if entry.kind != SwitchKind::Promotion {
+        if goes_back(entry.kind, entry.version, entry.continues) {
             self.withdraw(entry.continues, &entry.previous_image);
         }
         match entry.method {

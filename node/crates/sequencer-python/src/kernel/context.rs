@@ -89,7 +89,7 @@ impl ServiceClock {
         Self {
             timers: Mutex::new(Timers::new(Vec::new(), 1)),
             due_ns: AtomicU64::new(NEVER_NS),
-            ids: Mutex::default(),
+            ids: Mutex::new(Ids::new(0, true)),
             rules: AtomicU16::new(0),
             output_bytes_max: AtomicUsize::new(sequencer_wire::PAYLOAD_BYTES_MAX),
             foreign: Box::new([const { AtomicU64::new(0) }; 1024]),
@@ -334,7 +334,12 @@ impl MachineContext {
 
     /// Return a new id; `None` if the input has requested too many.
     fn _new_id(&self) -> Option<u64> {
-        locked(&self.clock.get().ids).take(self.position)
+        let clock = self.clock.get();
+        let mut ids = locked(&clock.ids);
+        if clock.rules() < Rules::Exact {
+            *ids = ids.widened_at(self.position);
+        }
+        ids.take(self.position)
     }
 
     /// Set a timer of this state machine; `name` is the number of its name.

@@ -39,7 +39,7 @@ fn has(ids: &Ids, id: u32) -> bool {
     ids.as_ref().is_none_or(|ids| ids.contains(&id))
 }
 
-/// Whether replicas send this typed record or request. Only administrators begin a switch, withdraw a version, name an image, accept a violation, or give up a store.
+/// Whether replicas send this typed record or request. Only administrators begin a switch or a repair, withdraw a version, name an image, accept a violation, or give up a store.
 pub(crate) fn is_of_replicas(command: &Command<'_>) -> bool {
     use Record::{Converted, ExportPart, ExportWanted, Exported, Objection, Void};
     let record = Record::of(&Body::ClusterVersion(command.body), command.epoch, 0);
@@ -270,6 +270,12 @@ mod tests {
             Record::Withdrawal(Withdrawal { version: 2, is_withdrawn: 0, image: Text("") }),
             Record::Image(ActiveImage { epoch: 1, image: Text("") }),
             Record::ViolationAccepted(sequencer_wire::ViolationAccepted { report: Position(8) }),
+            Record::RepairWanted(sequencer_wire::RepairWanted {
+                version: 1,
+                position: Position(8),
+                epoch: 1,
+                compares: 0,
+            }),
             lifted("s3://lost"),
         ] {
             assert_eq!(lacks(7, record.encode()), Some("administer"));

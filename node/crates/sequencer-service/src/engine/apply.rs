@@ -101,6 +101,8 @@ impl<P: Program> Engine<P> {
     /// Begins the epochs that start before a position.
     fn begin_epochs(&mut self, before: u64) {
         while self.state.epochs.next_start() < before {
+            // An epoch that begins by a frame may not continue the state, whose ids can be ahead of the log.
+            self.program.set_ids(self.program.ids().widened_at(self.state.epochs.next_start()));
             self.state.epochs.end_current();
         }
     }

@@ -48,6 +48,12 @@ impl<P: Program> Engine<P> {
         self.rules().is_strict()
     }
 
+    /// Learns the skip of an input, or of a timer's firing, that the engine has not come to yet.
+    pub fn expect_skip(&mut self, at: u64, timer: u64) {
+        self.settings.add_skip(at, timer);
+        self.alarm = self.alarm.min(at);
+    }
+
     /// Returns the position before which the state obeys all skips in the log.
     #[must_use]
     pub fn skips_obeyed_to(&self) -> u64 {

@@ -16,6 +16,8 @@ choice! {
         Rollback = 1 "rollback",
         /// The version before returns with its own state. This stands for a `rollback` frame; no `switch` record has it.
         Rewind = 2 "rewind",
+        /// The next version, which may be the active one, has computed the state again, and exports it itself. Since cluster version 6.
+        Repair = 3 "repair",
     }
 }
 
@@ -71,6 +73,20 @@ body! {
         schemas: &'a [u8],
     }
     require it => it.schemas.len().is_multiple_of(SchemaLimit::BYTES), "size of the schemas", it.schemas.len() as u64;
+}
+
+body! {
+    /// Request to the replicas of a version to compute the state again. It replaces the request before it.
+    RepairWanted {
+        /// Version of the code; 0 only ends the request before.
+        version: u64,
+        /// Position of the base of the epoch.
+        position: Position,
+        /// The wrong epoch.
+        epoch: u32,
+        /// 1 if an active replica can export the present state, for a comparison.
+        compares: u16 [2 reserved],
+    }
 }
 
 /// Highest version of a schema that the target of a switch reads.

@@ -92,3 +92,45 @@ fn a_replaced_cluster_admits_no_order_about_versions() {
     admitted(bank.desk.get(Request::Retain(PinId::Replaced.pin())));
     assert_eq!(bank.desk.get(Request::Cancel { service, epoch: 3 }), Err(Refusal::Replaced));
 }
+
+fn repair(seen: u32, continues: u64, version: u64) -> SwitchRecord<'static> {
+    SwitchRecord { kind: SwitchKind::Repair, ..switch(seen, continues, version) }
+}
+
+#[test]
+fn a_repair_may_keep_the_version_and_withdraws_only_one_that_it_leaves_for_older_code() {
+    let mut bank = Bank::new(1);
+    assert_eq!(refused(bank.send(Record::Switch(repair(1, 1, 2)))), "out_of_range");
+    admitted(bank.desk.get(Request::Finalize(ClusterVersion::REPAIRS)));
+    let in_process = SwitchRecord { method: SwitchMethod::InProcess, ..repair(1, 1, 2) };
+    assert_eq!(refused(bank.send(Record::Switch(in_process))), "out_of_range");
+    for (switch, withdrawn) in [(repair(1, 1, 1), &[][..]), (repair(2, 1, 2), &[]), (repair(3, 2, 1), &[2])] {
+        let request = bank.complete(switch);
+        let versions = &bank.state().versions;
+        assert_eq!(versions.base.map(|it| (it.position, it.version)), Some((request, switch.version)));
+        assert_eq!(versions.withdrawn.iter().map(|it| it.version).collect::<Vec<_>>(), withdrawn);
+    }
+    let wanted =
+        sequencer_wire::RepairWanted { version: 1, position: bank.registered, epoch: 1, compares: 1 };
+    admitted(bank.send(Record::RepairWanted(wanted)));
+    bank.begin(switch(4, 1, 3));
+    assert_eq!(refused(bank.send(Record::RepairWanted(wanted))), "switch_pending");
+}
+
+#[test]
+fn a_service_holds_the_base_of_its_previous_epoch() {
+    let mut bank = Bank::new(1);
+    admitted(bank.desk.get(Request::Finalize(ClusterVersion::REPAIRS)));
+    let build =
+        sequencer_core::ReplicaBuild { service: BANK, version: None, supported: ClusterVersion::REPAIRS };
+    bank.desk.node.core.note_builds(vec![build]);
+    let second = bank.complete(switch(1, 1, 2));
+    assert_eq!(bank.hold(), bank.registered);
+    let request = bank.begin(switch(2, 2, 3));
+    admitted(bank.send(void(request)));
+    assert_eq!(bank.hold(), bank.registered);
+    let fourth = bank.complete(switch(3, 2, 3));
+    assert_eq!(bank.hold(), second);
+    bank.complete(switch(4, 3, 2));
+    assert_eq!(bank.hold(), fourth);
+}

@@ -137,6 +137,12 @@ pub(crate) fn records() -> Vec<Record<'static>> {
             violated: Text("bank.adds_up"),
         }),
         Record::ViolationAccepted(sequencer_wire::ViolationAccepted { report: request }),
+        Record::RepairWanted(sequencer_wire::RepairWanted {
+            version: 4,
+            position: at,
+            epoch: 3,
+            compares: 1,
+        }),
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }
