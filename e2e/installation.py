@@ -39,8 +39,8 @@ class Installation:
         """Namespace of the operator."""
         return Namespace(NAMESPACE, self.kubectl)
 
-    def upgrade(self, **values: object) -> None:
-        """Install or upgrade the operator, and wait until it is ready."""
+    def upgrade(self, *flags: str, **values: object) -> None:
+        """Install or upgrade the operator, and wait until it is ready; `flags` are those of helm."""
         options = [word for key, value in values.items() for word in ("--set", f"{key}={value}")]
         command = [
             "upgrade",
@@ -51,7 +51,7 @@ class Installation:
             "--wait",
             "--timeout=120s",
         ]
-        self._run(*command, "--set", f"leaseSeconds={LEASE_S},userId={USER_ID}", *options)
+        self._run(*command, "--set", f"leaseSeconds={LEASE_S},userId={USER_ID}", *options, *flags)
 
     def restart(self) -> None:
         """Replace the pods of the operator, and wait until the new ones are ready."""

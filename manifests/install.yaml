@@ -2462,7 +2462,7 @@ spec:
                     type: integer
                     description: Version to which the service returns, once it is known.
                   message:
-                    description: What the request waits for, or why it is refused and what to do instead.
+                    description: Why the rollback is waiting or refused, and the next step.
                     type: string
                   beganAt:
                     description: Time at which the operator first saw the request.
@@ -3031,6 +3031,34 @@ spec:
                   app.kubernetes.io/instance: sequencer
               matchLabelKeys:
               - pod-template-hash
+      initContainers:
+      - name: upgrade-check
+        image: localhost/sequencer-operator:dev
+        imagePullPolicy: IfNotPresent
+        command:
+        - sequencer-operator
+        - check
+        env:
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
+        resources:
+          limits:
+            memory: 256Mi
+          requests:
+            cpu: 50m
+            memory: 128Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop:
+            - ALL
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - name: scratch
+          mountPath: /tmp
       containers:
       - name: operator
         image: localhost/sequencer-operator:dev

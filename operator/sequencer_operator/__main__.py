@@ -1,4 +1,4 @@
-"""The command `sequencer-operator`: runs the operator, prints the resource definitions, removes finalizers."""
+"""The command `sequencer-operator`: runs the operator, checks an upgrade, prints definitions, removes finalizers."""
 
 import asyncio
 import json
@@ -125,6 +125,28 @@ def run(
             "Choose another address with --listen.\n"
         )
         raise typer.Exit(1) from error
+
+
+@app.command()
+def check(namespace: NamespaceOption = "sequencer-system", watched: WatchOption = None) -> None:
+    """Fail if an operator of an earlier release runs, and a cluster is not ready for this one. Nothing is changed."""
+    from kubernetes.aio.config import ConfigException
+
+    from sequencer_operator.kube import KubeError
+    from sequencer_operator.upgrade_gate import find_refusals
+
+    try:
+        refusals = asyncio.run(find_refusals(namespace, tuple(watched or ())))
+    except (ConfigException, KubeError, ValueError) as error:
+        sys.stderr.write(f"The upgrade is not checked, because the clusters cannot be read: {error}\n")
+        raise typer.Exit(3) from error
+    if refusals:
+        last = (
+            "The upgrade is refused, and the earlier operator stays. Follow these steps, and upgrade again."
+        )
+        sys.stderr.write("".join(f"{line}\n" for line in (*refusals, last)))
+        raise typer.Exit(1)
+    typer.echo("Nothing prevents this operator from starting.")
 
 
 @app.command()

@@ -219,13 +219,14 @@ def logged_service(found: JsonObject) -> LoggedService:
 
 
 def _logged_switch(found: JsonObject) -> LoggedSwitch:
+    kind = found["kind"]
     return LoggedSwitch(
         position=int(found["at"]),
         epoch=int(found["epoch"]),
         version=int(found["version"]),
         continues=int(found["continues"]),
         outcome=found["outcome"],
-        is_rollback=found["kind"] != "promotion",
+        is_rollback=found["version"] < found["continues"] if kind == "repair" else kind != "promotion",
         method=str(found["method"]),
         at=datetime.fromtimestamp(found["time_ns"] / 1e9, UTC),
         reason=str(found.get("text") or found.get("reason") or ""),

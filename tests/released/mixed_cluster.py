@@ -39,12 +39,13 @@ class MixedCluster(Cluster):
         limits: Limits = SMALL,
         start: bool = True,
         options: Sequence[str] = (),
+        version: int | None = 1,
     ) -> None:
         self.builds = dict(builds)
         self._start = start
         # Each member formats its data directory with its own build.
         super().__init__(
-            directory, limits=limits, environment={"SEQUENCER_INIT": "1"}, options=options, version=1
+            directory, limits=limits, environment={"SEQUENCER_INIT": "1"}, options=options, version=version
         )
 
     def __enter__(self) -> Self:
@@ -95,6 +96,14 @@ class MixedCluster(Cluster):
         assert self.terminate(node) == 0
         self.builds[node] = build
         self.start(node)
+
+    def wait_for_version(self, version: int) -> None:
+        """Wait until all running members have a cluster version."""
+
+        def look() -> bool:
+            return all((one := self.status(node)) and one.cluster_version == version for node in self.running)
+
+        wait_for(look, f"cluster version {version}")
 
     def wait_until_caught_up(self, node: int) -> None:
         """Wait until a member leads, or follows and has the whole committed log."""

@@ -44,7 +44,7 @@ class Rollout:
         self._stack = stack
         self._builds = builds
         self._first = first
-        self._options = options or {}
+        self.options = options or {}
         self.old: list[ReplicaProcess] = []
         self.new: list[ReplicaProcess] = []
 
@@ -94,7 +94,7 @@ class Rollout:
         replicas = [
             self._stack.enter_context(
                 start_replica(
-                    self._cluster, build, number, *options, *self._options.get(build, ()), machine=machine
+                    self._cluster, build, number, *options, *self.options.get(build, ()), machine=machine
                 )
             )
             for number, build in enumerate(self._builds, first_number)

@@ -40,3 +40,18 @@ runAsGroup: {{ int64 $user }}
 seccompProfile:
   type: RuntimeDefault
 {{- end }}
+
+{{- define "sequencer.upgradeCheck" -}}
+- name: upgrade-check
+  image: {{ include "sequencer.image" . }}
+  imagePullPolicy: {{ .Values.image.pullPolicy }}
+  command: [sequencer-operator, check{{ range .Values.namespaces }}, --watch={{ . }}{{ end }}]
+  env:
+    - name: POD_NAMESPACE
+      valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+  resources: {{- toYaml .Values.resources | nindent 4 }}
+  securityContext: {{- include "sequencer.securityContext" . | nindent 4 }}
+  terminationMessagePolicy: FallbackToLogsOnError
+  volumeMounts:
+    - { name: scratch, mountPath: /tmp }
+{{- end }}

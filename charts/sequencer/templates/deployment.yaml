@@ -50,6 +50,8 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
+      # While this fails, the pods of an earlier release stay.
+      initContainers: {{- include "sequencer.upgradeCheck" . | nindent 8 }}
       containers:
         - name: operator
           image: {{ include "sequencer.image" . }}

@@ -456,7 +456,7 @@ class RollbackStatus(Model):
     version: int | None = None
     """Version to which the service returns, once it is known."""
     message: str = ""
-    """What the request waits for, or why it is refused and what to do instead."""
+    """Why the rollback is waiting or refused, and the next step."""
     began_at: str = ""
     """Time at which the operator first saw the request."""
 

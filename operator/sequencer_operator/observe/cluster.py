@@ -24,6 +24,7 @@ from sequencer_operator.observe.objects import (
 from sequencer_operator.observe.references import read_references
 from sequencer_operator.observe.search import search_facts
 from sequencer_operator.observe.tls import observe_tls
+from sequencer_operator.observe.upgrade import read_obstacles
 from sequencer_operator.observe.volumes import lost_volumes, read_storage_classes, read_volumes, volume_facts
 from sequencer_operator.plan.backup_facts import BackupFacts
 from sequencer_operator.plan.cluster.backup import STATUS_PORT
@@ -31,6 +32,7 @@ from sequencer_operator.plan.cluster.causes import Cause
 from sequencer_operator.plan.cluster.identity import identity_from_status, parse_identity
 from sequencer_operator.plan.cluster.orphans import silent_services
 from sequencer_operator.plan.cluster.placement import is_zone_redundant
+from sequencer_operator.plan.cluster.preparation import needs_check
 from sequencer_operator.plan.cluster.storage import needs_default_class
 from sequencer_operator.plan.conditions import find_true
 from sequencer_operator.plan.facts import ClusterFacts, Identity, LearnerFacts, Owner, PodFacts, SetFacts
@@ -38,6 +40,7 @@ from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     FOLLOWS_LABEL,
     MEMBER_LABEL,
+    OPERATOR_PODS,
     PART_LABEL,
     SERVICE_LABEL,
     credentials_name,
@@ -182,6 +185,8 @@ async def observe_cluster(
     )
     if needs_default_class(facts):
         facts = replace(facts, storage_classes=await read_storage_classes(api))
+    if needs_check(facts):
+        facts = replace(facts, obstacles=await read_obstacles(api, client, facts, endpoints, token))
     return ObservedCluster(facts, token, endpoints, client)
 
 
@@ -196,7 +201,7 @@ async def _read_followers(api: KubeApi, owner: Owner) -> frozenset[str | int]:
 async def _read_programs(api: KubeApi, owner: Owner, operator_namespace: str) -> dict[str, tuple[str, ...]]:
     replicas, operators = await asyncio.gather(
         api.list("Pod", owner.namespace, labels=f"{FOLLOWS_LABEL}={owner.name},{PART_LABEL}=replica"),
-        api.list("Pod", operator_namespace, labels="app.kubernetes.io/name=sequencer-operator"),
+        api.list("Pod", operator_namespace, labels=OPERATOR_PODS),
     )
     # The one pod that tries a new image answers nobody.
     sets = ((one["metadata"]["name"].rpartition("-")[0], one) for one in replicas)

@@ -20,6 +20,7 @@ from sequencer_operator.plan.search_facts import SearchFacts
 from sequencer_operator.plan.secondary_facts import MemberReport, WaitingService
 from sequencer_operator.plan.steps import Place
 from sequencer_operator.plan.tls_facts import TlsFacts
+from sequencer_operator.plan.upgrade_check import Obstacle
 
 PodTls = Literal["", "optional", "required"]
 """Whether a pod has no certificate, also serves its metrics without TLS, or only with it."""
@@ -382,6 +383,8 @@ class ClusterFacts:
     """Reports of the members that wait at a secondary site."""
     waiting_services: tuple[WaitingService, ...] = ()
     """The services of such a site."""
+    obstacles: tuple[Obstacle, ...] = ()
+    """What prevents an upgrade to this release; only read if `preparation.needs_check` says so."""
     search: SearchFacts = field(default_factory=SearchFacts)
     writes: Writes = field(default_factory=Writes)
     operator_namespace: str = ""

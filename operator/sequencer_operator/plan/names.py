@@ -34,6 +34,8 @@ RETURN_ANNOTATION = f"{PREFIX}/return-from"
 RETURN_OPTIONS_ANNOTATION = f"{PREFIX}/return-options"
 REPLACE_ANNOTATION = f"{PREFIX}/replace"
 CONFIRM_DELETE_ANNOTATION = f"{PREFIX}/confirm-delete"
+OPERATOR_PODS = "app.kubernetes.io/name=sequencer-operator"
+"""Selector of the operator's own pods."""
 FINALIZER = f"{PREFIX}/delete-data"
 READER_FINALIZER = f"{PREFIX}/release-reader"
 MANAGED_BY = {"app.kubernetes.io/managed-by": "sequencer-operator"}

@@ -13,6 +13,7 @@ from life.story import require
 from sequencer_operator.kube import Conflict
 from sequencer_operator.node_admin import NodeLease, OrderRefusedError
 from sequencer_operator.plan.names import SERVICE_LABEL, members_name
+from sequencer_operator.plan.upgrade_check import OLDEST_VERSION
 from sequencer_operator.resource_loop import Reconciler
 
 KIND = "SequencerCluster"
@@ -145,6 +146,11 @@ class Operator:
     async def read_all(self, addresses, token):  # noqa: D102
         found = {member: self._at(address, token) for member, address in addresses.items()}
         return {member: one[0].report(one[1]) for member, one in found.items() if one}
+
+    async def read_path(self, address, token, path):
+        """Answer the check before an upgrade. The model's releases stand for any, so none drops a mechanism."""
+        assert path == "/v1/status"
+        return self._at(address, token) and {"cluster_version": OLDEST_VERSION}
 
     async def read_restore_step(self, _address):  # noqa: D102
         return ""

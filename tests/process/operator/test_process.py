@@ -208,6 +208,7 @@ def test_a_new_image_restarts_one_after_another_and_the_leader_hands_over(tmp_pa
         stage.fork()
         await until(lambda: stage.phase() == "Ready", "the cluster is ready")
         cluster = stage.kube.get("sequencerclusters", "main")
+        stage.nodes.run_version(6)
         stage.kube.put("sequencerclusters", {**cluster, "spec": {**cluster["spec"], "image": "node:2"}})
         await until(
             lambda: (

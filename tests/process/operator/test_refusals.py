@@ -47,6 +47,7 @@ def test_every_refused_write_is_a_condition_until_it_is_accepted(tmp_path: Path)
         # Deletions are writes too.
         refused.add("pods")
         cluster = stage.kube.get("sequencerclusters", "main")
+        stage.nodes.run_version(6)
         stage.kube.put("sequencerclusters", {**cluster, "spec": {**cluster["spec"], "image": "node:2"}})
         await stage.until_looked(lambda: "Pod main-2-0" in told()["message"], "the pod must stay")
         refused.clear()

@@ -70,6 +70,10 @@ class Nodes:
         self.leader, self.term, self.epoch = 1, 7, 0
         self.orders: list[dict[str, Any]] = []
         self.service = {"id": 9, "name": "till", "version": 1, "run_by": None, "epoch": 1, "newest_epoch": 1}
+        self.release: dict[str, Any] = {}
+        """Fields of the status that the first release lacks."""
+        self.view: dict[str, Any] | None = None
+        """Answer to `GET /v1/services/9`; None for none."""
         self.unmet: list[str] = []
         """Conditions that the replicas of a new version do not meet."""
         self.newer: list[dict[str, Any]] = []
@@ -82,6 +86,11 @@ class Nodes:
         """Version whose replicas compare themselves until it is promoted."""
         self.check: dict[str, Any] | None = {"to": 1, "unmet": [], "lost": []}
         """Result of the replicas' check of a rollback; None for replicas that cannot check one."""
+
+    def run_version(self, version: int) -> None:
+        """Let the nodes be of the release that has introduced a cluster version. Their digests are always equal."""
+        checkpoint = {"term": 7, "position": 64, "digest": "same"}
+        self.release = {"cluster_version": version, "supported_version": version, "checkpoint": checkpoint}
 
     @asynccontextmanager
     async def served(self) -> AsyncIterator[None]:
@@ -100,6 +109,7 @@ class Nodes:
                 application = web.Application()
                 application[NUMBER] = number
                 application.router.add_get("/v1/status", self._status)
+                application.router.add_get("/v1/services/9", self._view)
                 application.router.add_post("/v1/lease", self._lease)
                 application.router.add_post("/v1/leader/transfer", self._transfer)
                 application.router.add_post("/v1/services/9/promote", self._promote)
@@ -129,8 +139,12 @@ class Nodes:
                 "is_voter": True,
                 "is_caught_up": True,
                 "services": [self.service, *OTHERS],
+                **self.release,
             }
         )
+
+    async def _view(self, _: web.Request) -> web.Response:
+        return web.json_response(self.view, status=404 if self.view is None else 200)
 
     async def _canary(self, request: web.Request) -> web.Response:
         counts = {"401": {"name": "Deposit", "compared": 5000, "differing": 0, "expected": 0}}

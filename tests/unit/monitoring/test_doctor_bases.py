@@ -41,8 +41,10 @@ def test_a_trim_keeps_the_log_in_front_of_a_lost_base_until_the_advised_snapshot
         monkeypatch.setattr(Admin.__init__, "__defaults__", (till.cluster.environment,))
         till.deposit(BULKY)
         floor = till.cluster.end_segment()
-        till.start(2, standby=True)
-        assert till.switch(2) == "Converted"
+        # The service also holds the base of its previous epoch.
+        for version in (2, 3):
+            till.start(version, standby=True)
+            assert till.switch(version) == "Converted"
         till.cluster.run(5)
 
         def trim(position, *options):

@@ -58,6 +58,24 @@ def test_the_plain_manifest_has_the_current_definitions_even_without_helm() -> N
     assert INSTALL.read_text(encoding="utf-8") == install_text(None), "run `make gen`"
 
 
+def test_an_upgrade_is_checked_by_a_hook_of_helm_and_by_each_pod_of_the_operator(helm: str) -> None:
+    def of_kind(kind, text):
+        return [one for one in documents(text) if one["kind"] == kind]
+
+    (operator,) = of_kind("Deployment", INSTALL.read_text(encoding="utf-8"))
+    (check,) = operator["spec"]["template"]["spec"]["initContainers"]
+    assert check["command"] == ["sequencer-operator", "check"]
+    assert operator["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
+    options = ("--set", "cleanup.enabled=false")
+    # Argo CD would run the hook before its first install, without a service account.
+    assert of_kind("Job", render_chart(helm, *options)) == []
+    (hook,) = of_kind("Job", render_chart(helm, *options, "--is-upgrade"))
+    assert hook["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
+    assert hook["spec"]["template"]["spec"]["containers"] == [check]
+    selector = operator["spec"]["selector"]["matchLabels"]
+    assert not selector.items() <= hook["spec"]["template"]["metadata"]["labels"].items()
+
+
 def test_definitions_are_upgraded_and_kept(helm: str) -> None:
     rendered = [one for one in documents(render_chart(helm)) if one["kind"] == "CustomResourceDefinition"]
     assert len(rendered) == 2

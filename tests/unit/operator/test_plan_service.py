@@ -192,6 +192,7 @@ def test_gateways_of_which_none_acts_are_not_available() -> None:
     assert (status.phase, status.ready) == ("Degraded", "2/2")
     available = next(one for one in status.conditions if one.type == "Available")
     assert available.status == "False"
+    assert next(one.reason for one in status.conditions if one.type == "Ready") == "NothingAnswers"
     expect(available.message)
 
 

@@ -174,6 +174,9 @@ def test_a_rollback_starts_the_image_that_the_log_names():
     [
         pytest.param({"verdict": {"lost": ("Till.fees",), "unmet": ("it loses",)}}, id="loss"),
         pytest.param({"verdict": {"is_blocked": True, "unmet": ("a timer is pending",)}}, id="blocked"),
+        pytest.param(
+            {"verdict": {"unmet": ("it would not read Pay",), "codes": ("conflict",)}}, id="conflict"
+        ),
         pytest.param({"outcome": "void"}, id="void"),
         pytest.param({"containers": {"bank:1": {"imageID": "sha256:f"}}}, id="moved tag"),
     ],

@@ -926,7 +926,7 @@ spec:
                     type: integer
                     description: Version to which the service returns, once it is known.
                   message:
-                    description: What the request waits for, or why it is refused and what to do instead.
+                    description: Why the rollback is waiting or refused, and the next step.
                     type: string
                   beganAt:
                     description: Time at which the operator first saw the request.

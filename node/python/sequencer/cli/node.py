@@ -128,6 +128,7 @@ def node(
     # Import the admin endpoint's libraries only here: they load slowly, and other commands do not need them.
     from sequencer.node.known_members import peers_to_ask, require_new_member
     from sequencer.node.process import NodeEndedError, run_node
+    from sequencer.node.upgrading import require_upgradable
 
     if init and not is_initialised(settings):
         # A restore must not close its cluster, and a secondary must not wait for months, only to fail at this.
@@ -137,6 +138,7 @@ def node(
     waits_for = secondary_of if init and is_founder and not is_initialised(settings) else None
 
     def prepare(describe: Callable[[Problem], None]) -> None:
+        require_upgradable(settings)
         if waits_for is not None:
             from sequencer.node.secondary import wait_as_founder
 

@@ -186,7 +186,8 @@ def _of_service(service: Service) -> Iterator[Condition]:
             found.pop("KeepingUp", None)
         answers = found.pop("Available", None) is None
         is_in_step = _is_recent(ready.last_transition_time) or "Canary" in found or is_on_trial
-        if _is_explained(found) or (answers and ready.reason == "Updating" and is_in_step):
+        is_repeated = "Canary" in found and canary.reason == ready.reason
+        if is_repeated or _is_explained(found) or (answers and ready.reason == "Updating" and is_in_step):
             found.pop("Ready")
     yield from found.values()
 

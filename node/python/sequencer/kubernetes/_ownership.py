@@ -179,6 +179,20 @@ class Ownership:
                 ),
             )
 
+    def check_repair(self, service: Service | None, version: int | None) -> None:
+        """Check that a repair leaves the version as it is."""
+        active = None if service is None else service.status.active
+        if service is not None and version is not None and (active is None or version != active.runner):
+            instead = "rollback" if active is not None and version < active.runner else "approve"
+            raise self._refusal(
+                f"The operator switches the versions of {service.name}.",
+                kubectl_step(
+                    self.kubectl,
+                    f"Let version {version} answer with {{command}}, and then repair without --version.",
+                    f"kubectl sequencer {instead} {service.name}",
+                ),
+            )
+
     def check_rewind(self, service: Service | None) -> None:
         """Check that the older version has replicas: the resource names it, or its successor's promotion has failed."""
         if service is None or service.condition("Canary").reason == "PromotionFailed":

@@ -154,16 +154,18 @@ def _check_running(kubectl: Kubectl, cluster: Cluster) -> None:
         raise Problem("paused", text, {"paused": [cluster.name]}, (step,)).error(FailedError)
 
 
-def _image_failure(cluster: Cluster) -> str:
-    """Return why the requested image has stopped the upgrade; empty if it has not."""
+def _image_failure(cluster: Cluster, reason: str = "ImageFailed") -> str:
+    """Return why the requested image has stopped the upgrade; empty if it has not, or for another reason."""
     is_current = cluster.status.observed_generation >= cluster.metadata.generation
     for one in cluster.status.conditions:
-        if is_current and (one.type, one.reason) == ("UpgradeBlocked", "ImageFailed"):
+        if is_current and (one.type, one.reason) == ("UpgradeBlocked", reason):
             return one.message
     return ""
 
 
 def _check_image(kubectl: Kubectl, cluster: Cluster) -> None:
+    if text := _image_failure(cluster, "NeedsOldRelease"):
+        raise Problem("upgrade_refused", text, {"image": cluster.image}).error(FailedError)
     operation, diverged = cluster.status.operation, cluster.status.diverged
     is_pulling = operation is not None and operation.state == "Pulling"
     has_diverged = diverged is not None and diverged.image == cluster.image

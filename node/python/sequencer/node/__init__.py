@@ -4,8 +4,8 @@ This package contains the parts around the native node that may block or fail wi
 storage and network are in the Rust crates behind `sequencer._native`; the command line is in `sequencer.cli`.
 """
 
-from sequencer.node.config import NodeConfig, Timing
+from sequencer.node.config import Limits, NodeConfig, Timing
 from sequencer.node.config_file import read_config
 from sequencer.node.status import NodeStatus
 
-__all__ = ["NodeConfig", "NodeStatus", "Timing", "read_config"]
+__all__ = ["Limits", "NodeConfig", "NodeStatus", "Timing", "read_config"]

@@ -217,6 +217,7 @@ class ServiceRehearse(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
     version: Version
     is_planned: Annotated[bool, Meta(description="As for the verdict.")] = False
+    repair: Annotated[int, Meta(ge=0, le=U32_MAX, description="As for the verdict.")] = 0
     lease: Lease | None = None
 
 

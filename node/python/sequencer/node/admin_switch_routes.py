@@ -51,6 +51,7 @@ from sequencer.node.service_view import (
     view_command,
 )
 from sequencer.verdict import ReplicaReport, Terms, Verdict, judge
+from sequencer.verdict.repairs import plan_repair
 from sequencer.verdict.service_facts import read_replicas, read_report
 from sequencer.verdict.switch_record import plan_switch
 from sequencer.verdict.unhandled import check_skip
@@ -72,8 +73,14 @@ def get_verdict(surface: Surface, service_id: ServiceId, terms: Terms, gates: Ga
 
 def rehearse_switch(surface: Surface, service_id: ServiceId, data: ServiceRehearse) -> Done:
     """Request a rehearsal; it is done once the verdict has a `rehearsed_at` of at least the returned position."""
-    terms = Terms(version=data.version, is_planned=data.is_planned)
-    verdict = judge(_leaders_view(surface, service_id), terms, Gates())
+    view = _leaders_view(surface, service_id)
+    if data.repair:
+        if (wanted := plan_repair(view, data.version, data.repair)) is None:
+            raise _refusal(
+                "not_ready_to_switch", f"Epoch {data.repair} of {view.name} has no base. See the verdict."
+            )
+        return _append(surface, service_id, wanted, data.lease)
+    verdict = judge(view, Terms(version=data.version, is_planned=data.is_planned), Gates())
     # Replicas with the old code have the state themselves, and need only the answers to queries.
     has_state = verdict.method in (SwitchMethod.IN_PROCESS, SwitchMethod.FRAME_CONTINUED)
     purpose = ExportPurpose.SAMPLES if has_state else ExportPurpose.REHEARSAL
@@ -162,7 +169,7 @@ def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch)
     """Judge the switch again, and begin it; returns when its record is committed, and before it is decided."""
     view, verdict = _approve(surface, service_id, data)
     # A version that has halted exports all rows, and its clients wait already.
-    if _prepared_for(verdict) and not verdict.is_halted:
+    if _prepared_for(verdict) and not (verdict.is_halted or data.repair):
         is_prepared = _prepare_standbys(surface, service_id, data)
         view, verdict = _approve(surface, service_id, data)
         _check_chain(surface, service_id, view, verdict, is_prepared=is_prepared)
@@ -170,13 +177,18 @@ def switch_service(surface: Surface, service_id: ServiceId, data: ServiceSwitch)
         verdict,
         data,
         agree=view.agree,
-        image=data.image,
+        image=data.image or _known_image(view, verdict),
         previous_image=data.previous_image,
         timeout_s=data.timeout_s,
     )
     done = _append(surface, service_id, record, data.lease, catalogue_at=verdict.catalogue_at)
     facts = {name: getattr(verdict, name) for name in ("version", "run_by", "kind", "method")}
     return Done(outcome=done.outcome, facts=done.facts | facts | {"epoch": record.epoch})
+
+
+def _known_image(view: ServiceView, verdict: Verdict) -> str:
+    """Return the image for a switch that leaves the version as it is."""
+    return view.image if verdict.version == view.version else ""
 
 
 def void_switch(surface: Surface, service_id: ServiceId, data: ServiceVoid) -> Done:
@@ -270,7 +282,11 @@ def _leaders_view(surface: Surface, service_id: int) -> ServiceView:
 
 def _without_canary(offer: OfferReport) -> OfferReport:
     report = read_report(offer)
-    data = None if report is None else msgspec.json.encode(msgspec.structs.replace(report, canary=None))
+    data = (
+        None
+        if report is None
+        else msgspec.json.encode(msgspec.structs.replace(report, canary=None, repair=None))
+    )
     return msgspec.structs.replace(offer, data=data)
 
 

@@ -100,7 +100,7 @@ def require_new_member(
     stored = _store_with_log(config, stores, environment) if stores else None
     silent, is_told = set(peers), False
     while peers:
-        answers = {peer: _ask(config, at, environment) for peer, at in peers.items()}
+        answers = {peer: ask_readiness(config, at, environment) for peer, at in peers.items()}
         for peer, answer in answers.items():
             if isinstance(answer, Readiness) and _digest(config.cluster, config.data) in answer.known_members:
                 raise _lost(config, peer)
@@ -140,12 +140,14 @@ def _digest(cluster: UUID, data: UUID) -> str:
     return hashlib.sha256(cluster.bytes + data.bytes).hexdigest()[:16]
 
 
-def _ask(config: NodeConfig, endpoint: str, environment: Environment) -> Readiness | str:
+def ask_readiness(
+    config: NodeConfig, endpoint: str, environment: Environment, *, timeout_s: float = _TIMEOUT_S
+) -> Readiness | str:
     """Return the answer of a peer, or why there is none."""
     url = f"{'https' if config.tls_directory else 'http'}://{endpoint}/readyz"
     try:
         response = environment.transport.request(
-            "GET", url, tls=config.tls_directory, server=MEMBERS, timeout_s=_TIMEOUT_S
+            "GET", url, tls=config.tls_directory, server=MEMBERS, timeout_s=timeout_s
         )
         answer = msgspec.json.decode(response.body, type=Readiness)
     except (UnavailableError, CertificateRefusedError) as error:

@@ -49,6 +49,7 @@ from sequencer.node.peer_endpoints import admin_endpoint_of
 from sequencer.node.saved_state import read_saved_state
 from sequencer.node.startup import Opening
 from sequencer.node.status import NodeStatus, ProcessStatus
+from sequencer.node.upgrading import raise_old_version
 
 logger = logging.getLogger(__name__)
 
@@ -209,7 +210,12 @@ async def serve(
     opening = Opening()
     known = KnownMembers(Path(config.directory))
     evidence = Evidence(opening, reserve_bytes=config.limits.reserve_bytes)
-    watch = Watch(opening, evidence=evidence, on_status=known.note)
+
+    def on_status(status: NodeStatus) -> None:
+        known.note(status)
+        raise_old_version(opening, status)
+
+    watch = Watch(opening, evidence=evidence, on_status=on_status)
     collector = NodeCollector(
         status=lambda: _status_or_none(watch, _describe(config, None)),
         counters=lambda: {} if opening.secondary else _counters_or_none(config.directory),

@@ -11,7 +11,7 @@ from sequencer_operator.plan.conditions import PLACED, Claim
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 from sequencer_operator.plan.progress import Gap
 
-_DEAD_ENDS: Final = {"Rejected", "ImageFailed", "DiskLow"}
+_DEAD_ENDS: Final = {"Rejected", "ImageFailed", "DiskLow", "NeedsOldRelease"}
 """Reasons of `UpgradeBlocked` that waiting does not end."""
 
 

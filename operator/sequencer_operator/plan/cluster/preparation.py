@@ -1,9 +1,10 @@
 """Prepares an upgrade before any member stops.
 
-1. All members are healthy. If one is not for `PATIENCE_S`, the upgrade goes on, since the new image may repair it.
-2. No member lacks disk space.
-3. The object stores, if there are any, have the log up to the beginning of the upgrade.
-4. A pod on the Kubernetes node of each member has pulled the new image and started its program, if the namespace
+1. If the members run an earlier release, the cluster needs nothing that this one has dropped; see `upgrade_check`.
+2. All members are healthy. If one is not for `PATIENCE_S`, the upgrade goes on, since the new image may repair it.
+3. No member lacks disk space.
+4. The object stores, if there are any, have the log up to the beginning of the upgrade.
+5. A pod on the Kubernetes node of each member has pulled the new image and started its program, if the namespace
    and the kubelet admit such pods. After a finalization, the program must also support the version of the cluster.
 """
 
@@ -29,11 +30,13 @@ from sequencer_operator.plan.names import (
 )
 from sequencer_operator.plan.pod_parts import add_settings, amounts, locked_down, unprivileged_pod
 from sequencer_operator.plan.times import parse_time
+from sequencer_operator.plan.upgrade_check import OLDEST_VERSION, ON_KUBERNETES, UNKNOWN, Obstacle
 
 PREPARING = frozenset({"Checking", "Backup", "Pulling"})
 """States of an operation in which no member has been stopped."""
 PATIENCE_S = 60.0
 _SUFFIX = "-pull"
+_OBSTACLES_SHOWN = 5
 
 
 class Unprepared(NamedTuple):
@@ -52,6 +55,8 @@ def why_unprepared(
     has_waited = operation.began_at is not None and facts.now - parse_time(operation.began_at) > timedelta(
         seconds=PATIENCE_S
     )
+    if facts.obstacles:
+        return _obstructed(facts.obstacles, has_waited=has_waited)
     # Later, a member may lag for a moment, and `rollout` looks at all members again.
     if health.reasons and operation.state == "Checking":
         sick = "; ".join(f"member {member}: {why}" for member, why in sorted(health.reasons.items()))
@@ -87,6 +92,33 @@ def why_unprepared(
             return Unprepared("Pulling", why, "ImageFailed")
         return Unprepared("Pulling", f"The Kubernetes nodes of the members are pulling {facts.spec.image}.")
     return None
+
+
+def needs_check(facts: ClusterFacts) -> bool:
+    """Return whether a running member of an earlier release is about to get an image that the cluster has not had.
+
+    Invariant: neither a restart, nor the return to the recorded image, nor a cluster of this release is ever checked.
+    """
+    return (
+        facts.identity is not None
+        and facts.spec.image not in ("", facts.identity.image)
+        and is_preparing(facts)
+        and any(node.supported_version <= OLDEST_VERSION for node in facts.nodes.values())
+    )
+
+
+def describe_obstacle(obstacle: Obstacle) -> str:
+    """Return an obstacle with its step."""
+    return f"{obstacle.text} {ON_KUBERNETES[obstacle.code]}"
+
+
+def _obstructed(obstacles: tuple[Obstacle, ...], *, has_waited: bool) -> Unprepared:
+    found = " ".join(map(describe_obstacle, obstacles[:_OBSTACLES_SHOWN]))
+    if all(one.code == UNKNOWN for one in obstacles):
+        why = f"No member stops until the upgrade is checked. {found}"
+        return Unprepared("Checking", why, "NotChecked" if has_waited else "")
+    why = f"No member was stopped. Take back spec.image, and return to the operator of 0.4.0 for these steps. {found}"
+    return Unprepared("Checking", why, "NeedsOldRelease")
 
 
 def _lacks_space(facts: ClusterFacts, member: Member) -> bool:

@@ -413,6 +413,8 @@ def _claims(
         )
     if ready and not is_answering:
         count += ", and none is active yet (the log decides which one becomes active)"
+        if len(ready) >= facts.spec.replicas and not troubles:
+            reason = "NothingAnswers"
     progress = "Replicas are replaced one after another."
     if is_updated:
         progress = "No change of the replicas that answer is in progress."

@@ -288,6 +288,10 @@ def _judge_standby(older: ServiceFacts, log: LoggedService) -> _RollbackCheck:
     unmet = unmet_by_pods(older) + unmet_by_verdict(older)
     if is_released(older) or (verdict is not None and verdict.is_blocked):
         return _RollbackCheck("Refused", f"There is no way back: {'; '.join(unmet)}. {_FORWARD}")
+    if verdict is not None and "conflict" in verdict.codes:
+        why = verdict.unmet[verdict.codes.index("conflict")]
+        text = f"Version {target} cannot return alone: {why}. Apply the previous manifest, which returns all programs."
+        return _RollbackCheck("Refused", text)
     if unmet or not running:
         why = unmet[0] if unmet else "its pods do not show the digest of their image yet"
         return _RollbackCheck("Checking", f"Version {target} is not ready yet: {why}.", target)

@@ -16,7 +16,7 @@ class Check(StrEnum):
     CERTIFICATES = "certificates"
     """Validity, CA and identity of the certificates of this program and of the nodes."""
     VERSIONS = "versions"
-    """Releases of this program and of the nodes, and the cluster version."""
+    """Releases of this program and of the nodes, the cluster version, and what prevents an upgrade."""
     CLOCKS = "clocks"
     """Wall clocks of this host and of the nodes, and the time of the log."""
     DISKS = "disks"

@@ -91,7 +91,6 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
                         "backup verify",
                         ("--accept", oldest, *(word for name in later for word in ("--accept", name))),
                     ),
-                    Step("A second store prevents such a loss."),
                 ],
                 options=seen.options,
             )

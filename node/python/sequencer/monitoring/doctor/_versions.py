@@ -1,11 +1,15 @@
-"""Judges the releases of this program and of the nodes, and the cluster version."""
+"""Judges the releases of this program and of the nodes, the cluster version, and an upgrade to this release."""
 
 import re
 from collections.abc import Iterator
 
+import msgspec
+
 from sequencer._problems import Step
 from sequencer.monitoring.doctor._findings import Finding, Verdict, advised, listed, nodes_text
 from sequencer.monitoring.doctor._observations import Observations
+from sequencer.node.upgrade_check import OLDEST_VERSION, UNKNOWN, find_obstacles
+from sequencer.node.upgrading import steps_of
 
 
 def judge_versions(seen: Observations) -> Iterator[Finding]:
@@ -42,6 +46,7 @@ def judge_versions(seen: Observations) -> Iterator[Finding]:
     elif len(releases) == 1 and seen.processes:
         text = f"This command is release {seen.release}, and the cluster runs {running}, at cluster version {version}."
         yield Finding(Verdict.OK, "releases", text)
+    yield from _judge_upgrade(seen)
     if outdated := [node for node, highest in supported.items() if highest < version]:
         yield Finding(
             Verdict.FAILED,
@@ -61,6 +66,24 @@ def judge_versions(seen: Observations) -> Iterator[Finding]:
             [Step("When you no longer need a way back to an older release", "finalize")],
             options=seen.options,
         )
+
+
+def _judge_upgrade(seen: Observations) -> Iterator[Finding]:
+    """Say whether the members of earlier releases may get this one."""
+    if not any(one.supported_version <= OLDEST_VERSION < seen.supported_version for one in seen.nodes):
+        return
+    views = {key: msgspec.to_builtins(one) for key, one in seen.views.items() if not isinstance(one, str)}
+    obstacles = find_obstacles(msgspec.to_builtins(seen.leader), views)
+    for one in obstacles:
+        verdict = Verdict.UNKNOWN if one.code == UNKNOWN else Verdict.FAILED
+        text = f"Do not upgrade to {seen.release} yet. {one.text}"
+        yield advised(verdict, one.code, text, steps_of(one), options=seen.options)
+    if not obstacles:
+        text = (
+            f"The members and the services can be upgraded to {seen.release}. Gateways, readers and clients do not "
+            "report their release: they need 0.4.0 too."
+        )
+        yield Finding(Verdict.OK, "upgrade_possible", text)
 
 
 def _are_successive(one: str, other: str) -> bool:
