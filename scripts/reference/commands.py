@@ -76,8 +76,9 @@ def _plugin_page() -> str:
     for command in commands(PLUGIN):
         is_shared = any(one.name == "kube_cluster" for one in command.parameters)
         (shared if is_shared else own).append(command)
+    original["repair"] = original["service repair"]
     links = [
-        (f"[`{one.path}`]({_file(one)}{anchor(original[one.path].name)})", code(one.example))
+        (f"[`{one.path}`]({_file(original[one.path])}{anchor(original[one.path].name)})", code(one.example))
         for one in shared
     ]
     replacing = [one for one in shared[0].parameters if one.opts[0] in {"--cluster", "--store"}]

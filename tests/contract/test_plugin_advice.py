@@ -22,6 +22,7 @@ from sequencer.kubernetes._ownership import Ownership
 from sequencer.monitoring import doctor
 from sequencer.monitoring.doctor import _disks
 from sequencer.monitoring.doctor._findings import advised
+from sequencer.node.upgrade_check import ON_KUBERNETES
 from sequencer_operator.node_answers import _slowness
 from sequencer_operator.plan.performance import _advice
 from sequencer_operator.plan.steps import Place
@@ -132,7 +133,7 @@ def test_each_finding_of_doctor_has_advice_for_kubernetes():
     assert with_advice - FINDINGS.keys() == HOLD_EVERYWHERE, (
         "Add each finding with advice, and no other, to FINDINGS in cli/kubectl/advice.py or to HOLD_EVERYWHERE."
     )
-    assert FINDINGS.keys() <= texts(DOCTOR)
+    assert FINDINGS.keys() <= texts(DOCTOR) | ON_KUBERNETES.keys()
 
 
 @pytest.mark.parametrize(
@@ -222,7 +223,9 @@ def test_doctor_spells_the_remedies_of_a_service_from_their_steps():
 
 @pytest.mark.parametrize("path", sorted(CHECKS.keys() - {"gateway run"}))
 def test_a_refused_command_is_never_advised_without_the_step_before_it(path):
-    for said in (f"Run `sequencer {path} risk --version 1`", f"Then: sequencer {path} risk --version 1"):
+    # A repair is refused only for another version than the active one.
+    words = f"sequencer {path} risk --version {9 if path == 'service repair' else 1}"
+    for said in (f"Run `{words}`", f"Then: {words}"):
         if "`" in said or path.startswith("service "):
             adapted = on_kubernetes(said)
             # The step before it follows the command, as a remark or as a comment.

@@ -123,6 +123,10 @@ def test_an_update_of_a_service_excuses_neither_a_failure_nor_an_outage_nor_a_lo
     assert of_service(*stuck) == ["ReplicasNotReady", "Missing"]
 
 
+def test_a_canary_that_keeps_a_service_from_being_ready_is_listed_once():
+    assert of_service(false("Ready", "Conflict"), false("Canary", "Conflict")) == ["Conflict"]
+
+
 def test_a_canary_is_listed_if_it_differs_or_does_not_get_on():
     assert of_service(false("Canary", "Starting")) == []
     assert of_service(false("Canary", "Starting", 6), canary=plugin.CanarySpec(2, "Starting")) == ["Starting"]

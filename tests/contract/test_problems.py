@@ -31,6 +31,7 @@ from sequencer.kubernetes._ownership import Ownership
 from sequencer.monitoring.doctor import Check
 from sequencer.node.service_status import HaltCode
 from sequencer.node.status import ServiceStatus
+from sequencer.node.upgrade_check import ON_KUBERNETES
 from sequencer.performance.values import VerdictKind
 from sequencer.verdict.service_facts import start_words
 from sequencer_operator.plan import steps as operator
@@ -106,7 +107,7 @@ def test_the_reference_has_each_code_once_and_no_other():
     tables, _, fine = page.partition("These codes have the verdict `ok`:")
     listed = re.findall(r"^\| `(\w+)` +\|", tables, re.MULTILINE) + re.findall(r"`(\w+)`", fine)
     codes = {code for name, tree in MODULES.items() for code in codes_in(name, tree)}
-    codes |= {one.value for one in (*VerdictKind, *HaltCode)}
+    codes |= {one.value for one in (*VerdictKind, *HaltCode)} | ON_KUBERNETES.keys()
     missing = ", ".join(sorted(codes - set(listed)))
     assert not missing, f"Add a row to docs/reference/errors.md for: {missing}"
     assert sorted(listed) == sorted(codes)

@@ -19,6 +19,8 @@ from importlib import import_module
 from life import kept_histories, planting
 from life.search import play_for, workers
 
+from scripts import turns
+
 _SHOWN_MAX = 3
 
 
@@ -37,6 +39,7 @@ def main(suite="life"):
     parser.add_argument(
         "--mutations", nargs="*", metavar="NAME", help="also plant these faults; by default all"
     )
+    parser.add_argument("--turn", type=turns.checked, default=turns.WHOLE, help="plant one part, such as 2/3")
     parser.add_argument("--no-shrink", action="store_true", help="only list the histories that fail")
     parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="number of processes")
     wishes = parser.parse_args()
@@ -69,7 +72,7 @@ def main(suite="life"):
             command = f"make {target} FIRST={one.seed} LIFE='--steps={steps}"
             print(f"Repeat it with: {command}'")
             print(f"Make it a named test with: {command} --keep=what-must-hold'\n", flush=True)
-        planted, missed = _plant(suite, wishes.mutations, each)
+        planted, missed = _plant(suite, wishes.mutations, wishes.turn, each)
     counts = sum((one.counts for one in outcomes), Counter())
     for name, count in sorted(counts.items()):
         print(f"{count:9}  {name}")
@@ -86,12 +89,12 @@ def main(suite="life"):
     return int(bool(failed or missed))
 
 
-def _plant(suite, names, each):
+def _plant(suite, names, turn, each):
     """Return how many mutations were planted, and how many of them were missed."""
     if names is None:
         return 0, 0
     mutations = import_module(f"{suite}.mutations").MUTATIONS
-    names, missed = names or list(mutations), 0
+    names, missed = turns.part_of(names or mutations, turn), 0
     for name, outcome in zip(names, each(partial(planting.hunt, suite), names), strict=True):
         missed += outcome is None
         if outcome is None:

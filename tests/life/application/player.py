@@ -309,6 +309,9 @@ class Player:
             if default := _DEFAULT.search(refusal):
                 image = replace(image, default_cents=int(default[1]))
             if image != unit.image:
+                # The refused image has never answered, so nobody would later take it for the code of this version.
+                known = self.site.images[service, version]
+                known[:] = dict.fromkeys(image if one == unit.image else one for one in known)
                 unit.process.kill()
                 unit.image = image
                 self.site.start(unit)

@@ -117,6 +117,7 @@ def test_commands_that_would_work_against_the_operator_name_the_right_one(stage)
         "service canary abort risk": "`kubectl sequencer abort risk ",
         "service force-promote books --version 3": "`kubectl edit sms books ",
         "service rewind books": "`kubectl sequencer rollback books ",
+        "repair books --version 2": "`kubectl sequencer approve books ",
         "service cancel books --epoch 2": "`kubectl edit sms books ",
         "service delete other --service-id 7": "`kubectl delete sms books ",
     }

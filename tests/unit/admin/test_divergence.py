@@ -54,7 +54,7 @@ def desk(tmp_path, monkeypatch, capsys):
 
 def promote(desk, *machines):
     """Bring the service to version 2 with the replicas 2, 3, ..., and a balance of 199. Version 1's log is gone."""
-    desk.start(FreeTill, 1, 1)
+    desk.start(FreeTill, 1, 1, settings={"hold_bytes": 0})
     desk.deposit(100)
     floor, desk.hosts = desk.cluster.end_segment(), {}
     for number, machine in enumerate(machines, 2):
@@ -111,6 +111,14 @@ def test_other_code_continues_behind_the_last_answer_and_rewrites_no_past(desk, 
     assert desk.deposit(1) == balance
     assert answers(desk) == (6, 6)
     assert (desk.service.health().state, desk.hosts[2].mode) == ("up", Mode.STANDBY)
+
+
+def test_a_repair_lets_the_same_version_go_on_if_the_log_is_correct(desk):
+    promote(desk, odd_till(lambda: [-1]), odd_till(lambda: [-2, -3]))
+    diverge(desk, ODD, 20)
+    desk.run("repair till --epoch 2 --accept epoch-2")
+    assert desk.deposit(1) == 1229
+    assert (answers(desk), desk.service.health().state) == ((6, 6), "up")
 
 
 @pytest.mark.parametrize(("replicas", "running"), [(0, 2), (2, 3)], ids=["no count", "an extra replica"])

@@ -458,7 +458,7 @@ def test_the_wait_for_a_rehearsal_is_the_one_that_the_user_has_named(desk):
 
 
 def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(desk):
-    desk.start(Till, 1, 1)
+    desk.start(Till, 1, 1, settings={"hold_bytes": 0})
     desk.deposit(1)
     floor = desk.cluster.end_segment()
     desk.start(Till, 2, 2)

@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 from msgspec import Struct
+from sequencer._system._memory_limit import lowest_limit
 from sequencer.performance._stalls import explain_stall
 from sequencer.performance._window import Window
 from sequencer.performance.samples import Arrival, Look, ReplicaSample, ServiceLook
-from sequencer.service._process_figures import memory_limit_bytes
 from sequencer.service._sampler import Sampler
 from sequencer.state_machine import (
     Context,
@@ -144,6 +144,6 @@ def test_the_memory_limit_is_the_lowest_of_the_control_groups_of_either_version(
     for name, text in limits.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
-    assert memory_limit_bytes("0::/pod/app\n", tmp_path) == 4096
-    assert memory_limit_bytes("3:cpu:/pod\n4:memory:/seen/from/the/host\n", tmp_path) == 8192
-    assert memory_limit_bytes("", tmp_path) > 8192
+    assert lowest_limit("0::/pod/app\n", tmp_path) == 4096
+    assert lowest_limit("3:cpu:/pod\n4:memory:/seen/from/the/host\n", tmp_path) == 8192
+    assert lowest_limit("", tmp_path) > 8192

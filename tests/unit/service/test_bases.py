@@ -40,9 +40,13 @@ def promote(bank, new=FeeTill):
 
 @pytest.mark.parametrize("standby", [False, True])
 def test_a_replica_without_a_snapshot_needs_only_the_log_from_the_base_on(bank, standby):
-    bank.cluster.trim(promote(bank, HaltingTill))
+    floor = promote(bank, HaltingTill)
+    assert bank.cluster.status().services[0].held_from < floor, "a repair of epoch 1 needs its log"
+    bank.start_version(HaltingTill, 3, standby=True)
+    bank.switch(3)
+    bank.cluster.trim(floor)
     bank.kill(loses_disk=True)
-    bank.start_version(HaltingTill, 2, standby=standby)
+    bank.start_version(HaltingTill, 3, standby=standby)
     bank.deposit(10)
     bank.check_books()
 
@@ -154,7 +158,9 @@ def test_changed_code_is_checked_from_the_base_on(bank):
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_a_rewind_returns_to_the_state_that_the_old_version_has_exported(bank, restarts):
+def test_a_rewind_returns_to_the_state_that_the_old_version_has_exported(tmp_path, request, restarts):
+    bank = SwitchingBank(tmp_path, hold_bytes=0)
+    request.addfinalizer(bank.kill)
     bank.cluster.trim(promote(bank))
     bank.switch_by_frame(1, is_rewind=True)
     for number in (10, 11) if restarts else ():

@@ -76,7 +76,9 @@ def test_the_switch_survives_the_loss_of_the_new_replicas_at_every_step(bank, ro
     bank.check_books()
 
 
-def test_a_replica_without_the_old_code_waits_for_the_base_and_then_needs_no_older_log(bank):
+def test_a_replica_without_the_old_code_waits_for_the_base_and_then_needs_no_older_log(tmp_path, request):
+    bank = SwitchingBank(tmp_path, hold_bytes=0)
+    request.addfinalizer(bank.kill)
     prepare(bank)
     floor = bank.cluster.end_segment()
     bank.switch(2, **HERE)

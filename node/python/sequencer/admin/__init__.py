@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from sequencer.admin._backup import Activation, BackupAdmin
     from sequencer.admin._canary import Canary, CanaryStatus
     from sequencer.admin._log import Appended, LogAccess
+    from sequencer.admin._repair import Repair
     from sequencer.admin._schemas import SchemaAdmin
     from sequencer.admin._service import Service
     from sequencer.admin._service_snapshot import ServiceSnapshot
@@ -52,6 +53,7 @@ __all__ = [
     "Reaction",
     "ReaderAdmin",
     "ReaderHealth",
+    "Repair",
     "SchemaAdmin",
     "Service",
     "ServiceHealth",
@@ -72,6 +74,7 @@ _LOADED_ON_USE = (
     "_switch_decision",
     "_switch_request",
     "_service_snapshot",
+    "_repair",
     "_canary",
     "_service",
 )

@@ -12,6 +12,7 @@ from sequencer.admin._canary import Canary
 from sequencer.admin._forced_switch import ForcedSwitch
 from sequencer.admin._frame_switch._canary_reports import ReportReader
 from sequencer.admin._log import Appended
+from sequencer.admin._repair import Repair, repair
 from sequencer.admin._service_health import ServiceHealth, judge_service
 from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes
@@ -209,6 +210,36 @@ class Service:
             raise problem.error(FailedError)
         assert view.violation is not None  # noqa: S101  # the check says so
         return self._log.send(FrameKind.CLUSTER_VERSION, encode(ViolationAccepted(report=view.violation.at)))
+
+    def repair(
+        self,
+        *,
+        epoch: int | None = None,
+        version: int | None = None,
+        accept: Collection[str] = (),
+        wait_s: float = 30.0,
+        on_progress: Callable[[Repair], None] = ignore,
+    ) -> Repair:
+        """Compute the state again from the start of a wrong epoch, and switch to it. Outputs in the log stay.
+
+        The replicas of the version do that while the service answers. A call without `accept` changes nothing: it
+        passes the differences to `on_progress`, and its error names the consents.
+
+        Args:
+            epoch: The wrong epoch; by default the newest one of another version, or else the current one.
+            version: Version whose code is right, and answers afterwards; by default the active one.
+            accept: Names of the losses that the refusal has named. The first is that of the epoch, as in `epoch-3`.
+            wait_s: Longest time without progress of the replicas, and longest wait for the switch.
+
+        Returns:
+            The repair. It has no `switch` if the state is right already.
+
+        Raises:
+            UnmetConditionsError: The code would change a decision, a base or log is missing, or a consent.
+            SwitchVoidError: The switch did not happen, and the service goes on with its state.
+        """
+        check_numbers(epoch=epoch, version=version)
+        return repair(self._log, self._routes, epoch, version, tuple(accept), wait_s, on_progress)
 
     def force_promote(
         self,

@@ -139,5 +139,11 @@ def _explain_void(view: ServiceView, entry: SwitchEntry) -> Problem:
         if entry.kind is SwitchKind.ROLLBACK
         else f"canary promote NAME --version {entry.version}",
     )
+    if entry.kind is SwitchKind.REPAIR:
+        again = step(
+            view,
+            "To see the cause, or to try again, run {command}.",
+            f"repair NAME --version {entry.version}",
+        )
     facts = {"service": view.name, "epoch": entry.epoch, "reason": entry.reason}
     return Problem("switch_void", text, facts, (again,) if advice else ())

@@ -14,6 +14,7 @@ from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
+    from sequencer.backup import LogArchive
 
 _BASE_TIMEOUT_S: Final = 10.0
 
@@ -48,7 +49,6 @@ def _verify_stored_log(admin: Admin, leader: NodeStatus, floor: int) -> None:
         return
     # The libraries for stores load slowly.
     from sequencer.backup import LogArchive, Span, repair_log
-    from sequencer.backup._store_names import store_name
     from sequencer.object_store import ObjectStore
 
     def refusal(code: str, why: str, step: Step) -> SequencerError:
@@ -57,20 +57,22 @@ def _verify_stored_log(admin: Admin, leader: NodeStatus, floor: int) -> None:
 
     connection, held = admin.resolved(), [one.store for one in retention.stores]
     try:
-        stores = (ObjectStore(url, environment=admin.environment) for url in connection.stores)
-        named = [LogArchive(store, cluster=connection.cluster) for store in stores]
-        archives = [one for one in named if store_name(one.store) in held]
-        if len({store_name(one.store) for one in archives}) < (needed := max(len(held), 1)):
-            # Through a tunnel or another mount, a store has another URL than its hold.
-            archives += [one for one in named if one not in archives and one.has_log()]
+        stores = [ObjectStore(url, environment=admin.environment) for url in connection.stores]
+        archives = [LogArchive(store, cluster=connection.cluster) for store in stores]
+        if held:
+            archives, lacking = _archives_of(held, archives)
+        else:
+            archives = [one for one in archives if one.has_log()]
+            lacking = [] if archives else ["the stores of the archiver"]
         # Without a source, a repair only reads.
-        gaps = [(one, gap) for one in archives for gap in repair_log(one, Span(first, end)).missing]
+        checked = [] if lacking else archives
+        gaps = [(one, gap) for one in checked for gap in repair_log(one, Span(first, end)).missing]
         ends_early = any(not one.has_log() or one.end() < gap.end for one, gap in gaps[:1])
     except SequencerError as error:
         step = Step("Check the URLs of the stores, and this host's credentials for them.")
         raise refusal("store_unreadable", str(error), step) from error
-    if len({store_name(one.store) for one in archives}) < needed:
-        step = Step(f"Name {' and '.join(held) or 'the stores of the archiver'} with --store.")
+    if lacking:
+        step = Step(f"Name {' and '.join(held or lacking)} with --store, on a host that uses the same URLs.")
         raise refusal("no_store_named", "Each stored copy must be verified first.", step)
     if gaps:
         archive, gap = gaps[0]
@@ -79,3 +81,18 @@ def _verify_stored_log(admin: Admin, leader: NodeStatus, floor: int) -> None:
         if ends_early:
             step = Step("Start or restart the archiver, which copies the end of the log again.")
         raise refusal("store_damaged", why, step)
+
+
+def _archives_of(held: list[str], named: list[LogArchive]) -> tuple[list[LogArchive], list[str]]:
+    """Return the archive of each store that holds log, and the stores without one. A copy stands for no store."""
+    from sequencer.backup._store_names import is_tunnel_to, store_name
+
+    left, found, lacking = {store_name(one.store): one for one in named}, [], []
+    tunnels = [name for name in left if name not in held]
+    for name in held:
+        near = (one for one in tunnels if one in left and is_tunnel_to(one, name))
+        if archive := left.pop(name if name in left else next(near, ""), None):
+            found.append(archive)
+        else:
+            lacking.append(name)
+    return found, lacking

@@ -118,7 +118,7 @@ class VerdictSwitch:
         pending = None if self._routes.why_unusable() else self._routes.view().switch
         if pending is None or terms.version not in (0, pending.version):
             return None
-        if terms.rollback != (pending.kind is SwitchKind.ROLLBACK):
+        if pending.kind is not (SwitchKind.ROLLBACK if terms.rollback else SwitchKind.PROMOTION):
             return None
         request = Appended(outcome="already_admitted", last=pending.epoch)
         return Switch(

@@ -112,9 +112,12 @@ class Events:
         service, version = frame.source_id, LogVersion.read(encoded)
         switch = self._switches.pop(service, None)
         is_back = switch.kind is not SwitchKind.PROMOTION if switch else version.version != version.runner
+        if switch and switch.kind is SwitchKind.REPAIR:
+            is_back = version.version < switch.continues
         image = f", in the image {switch.image:.200}" if switch and switch.image else ""
+        state = ", with a repaired state" if switch and switch.kind is SwitchKind.REPAIR else ""
         kind, verb = (EventKind.ROLLBACK, "returns") if is_back else (EventKind.PROMOTION, "switches")
-        text = f"{self.service_name(service)} {verb} to version {version.version}{image}."
+        text = f"{self.service_name(service)} {verb} to version {version.version}{image}{state}."
         return self._mark(kind, frame, text, service)
 
     def _mark(self, kind: EventKind, frame: Frame, text: str, service: int | None = None) -> Event:

@@ -168,7 +168,8 @@ class Duties:
         is_settled = has_read_all and (
             mode is not Mode.CHECKING or bool(host.contract.trouble or host.obstacle)
         )
-        self.reports.offer(kernel, is_settled=is_settled, metrics_port=host.metrics_port)
+        returned = self._follower.start.returned
+        self.reports.offer(kernel, returned, is_settled=is_settled, metrics_port=host.metrics_port)
         if kernel.stopped is not None and has_read_all and not self._past.is_waiting:
             self._follower.stops.report(kernel, kernel.stopped)
         if (offered := self.reports.offered) is not None:

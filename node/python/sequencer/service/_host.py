@@ -49,6 +49,7 @@ from sequencer.service._outflow import Outflow
 from sequencer.service._output_sender import OutputSender
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._queries import QueryQueue
+from sequencer.service._repair._repairs import Repairs
 from sequencer.service._replica_view import ReplicaView
 from sequencer.service._rest import Rest
 from sequencer.service._saving._snapshots import ReplicaSnapshots
@@ -101,6 +102,7 @@ class Host(ReplicaView):
         records: Typed records on their way to the leader.
         fence: Reports to a fenced cluster what the stores say.
         exporter: Exports of its state.
+        repairs: Its part in repairs.
         switches: Its part in switches of versions.
         watch: Stops the replica if a handler does not return.
         invariants: Checks of its state.
@@ -189,6 +191,9 @@ class Host(ReplicaView):
         self.key_watch = KeyWatch()
         self.exporter = Exporter(leader, settings, keeper, environment)
         self.tables = HeldTables(python_machines(machines), environment)
+        self.repairs = Repairs(
+            settings, machines, keeper, records=self.records, exporter=self.exporter, environment=environment
+        )
         self.switches = Switches(
             settings,
             self._follower,
@@ -197,6 +202,7 @@ class Host(ReplicaView):
             records=self.records,
             exporter=self.exporter,
             tables=self.tables,
+            repairs=self.repairs,
             environment=environment,
             code=self.identity.code,
             queries=self.queries.sample,
@@ -342,6 +348,7 @@ class Host(ReplicaView):
         is_watched = (
             self._canary_reads_always
             or self.switches.is_pending
+            or self.repairs.is_running
             or kernel.reported
             or self._declaration.other
         )
@@ -359,6 +366,7 @@ class Host(ReplicaView):
 
     def close(self) -> None:
         """End the copies of the process that export or rehearse."""
+        self.repairs.close()
         self.exporter.close()
         self.watch.close()
         self.invariants.close()

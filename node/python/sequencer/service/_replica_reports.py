@@ -63,6 +63,7 @@ class ReplicaReports:
             host.exporter.rehearsed_for,
             host.invariants.violated,
             host.outvotes,
+            host.repairs.finished,
         )
         if now_s < self._due_s and news == self._news and canary is self._canary:
             return
@@ -77,7 +78,9 @@ class ReplicaReports:
         if len(data) > REPORT_BYTES_MAX:
             # Without its findings, a canary passes no verdict.
             problem = f"the report of its canary has {len(data)} bytes, more than the leader takes"
-            data = msgspec.json.encode(msgspec.structs.replace(report, canary=None, problem=problem))
+            data = msgspec.json.encode(
+                msgspec.structs.replace(report, canary=None, repair=None, problem=problem)
+            )
         self._native.report(data, is_standby=host.is_standby or host.is_on_trial)
 
     def _make(self, mode: Mode, canary: CanaryReport | None, now_s: float) -> ReplicaReport:
@@ -130,6 +133,8 @@ class ReplicaReports:
             failures=sum(failed_messages(host.kernel).values()),
             failed_at=newest_failure(host.kernel),
             key_use=host.key_watch.fullest,
+            knows_repairs=True,
+            repair=host.repairs.report,
         )
 
     @property

@@ -43,6 +43,8 @@ class StartingPoint:
         epochs: Epochs that have not ended, as far as a replica without state knows.
         origin: Export from which the replica's state descends; None for the registration. Older snapshots are invalid.
         base_epoch: Epoch of the newest known base; 0 for none.
+        returned: Epoch in which replicas of a later version have run this version's code, if this replica continues it
+            from a migrated backup; None otherwise.
         needed_until: Up to this position, the replica keeps its state while other versions answer.
     """
 
@@ -58,14 +60,26 @@ class StartingPoint:
         self.base_epoch = 0
         self._has_base = False
         self.needed_until = 0
+        self.returned: OpenEpoch | None = None
 
     def is_own(self, number: int) -> bool:
         """Return whether replicas of this version answer in epochs with this version number."""
-        return LogVersion.read(number).runner == self._version
+        return self._is_returned(number) or LogVersion.read(number).runner == self._version
 
     def has_code(self, number: int) -> bool:
         """Return whether the replica can compute the state in epochs with this version number."""
-        return all(one == self._version or one in self._previous for one in LogVersion.read(number))
+        known = (one == self._version or one in self._previous for one in LogVersion.read(number))
+        return self._is_returned(number) or all(known)
+
+    def _is_returned(self, number: int) -> bool:
+        return self.returned is not None and self.returned.version == number
+
+    def note_answering(self, epoch: int, found: Whereabouts) -> None:
+        """Note that the state from a snapshot lets this version answer in an epoch."""
+        first = found.epochs[0]
+        logged = LogVersion.read(first.version)
+        if first.number == epoch and logged.version == self._version != logged.runner:
+            self.returned = first
 
     def distrust_previous(self) -> None:
         """Do without the code of previous versions from now on, because it computes something else than the log."""

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from sequencer import _native
+from sequencer._records._switch_records import OpenEpoch
 from sequencer.service._divergence import changed_code_error, halt_error, own_error
 from sequencer.service._leader._leader_requests import LeaderRequests
 from sequencer.service._mode import DIFFERING, Mode, Stage
@@ -63,7 +64,14 @@ class StatusReports:
         """Note that the replica has applied an input that is neither a tick nor progress."""
         self._idle_since_s = now_s
 
-    def offer(self, kernel: Kernel | NativeKernel, *, is_settled: bool, metrics_port: int) -> None:
+    def offer(
+        self,
+        kernel: Kernel | NativeKernel,
+        returned: OpenEpoch | None,
+        *,
+        is_settled: bool,
+        metrics_port: int,
+    ) -> None:
         """Offer the leader to answer queries, in the name of the version in the log.
 
         The leader counts a replica with an offer as working, unless its report says that it stands by. So the first
@@ -74,6 +82,8 @@ class StatusReports:
         number = self._settings.version
         if isinstance(kernel, Kernel) and not kernel.is_observer:
             number = kernel.acting.number
+        if returned is not None and returned.number == kernel.epoch and kernel.is_in_charge:
+            number = returned.version
         if number != self.offered:
             self.offered = number
             self._native.open_queries(number, metrics_port=metrics_port)

@@ -160,6 +160,8 @@ class Wayfinder:
         follower = self._follower
         start, kernel, found = self._point, follower.kernel, located.whereabouts
         is_loaded, self._has_started = not self._has_started and follower.stage.has_state, True
+        if found is not None and kernel.is_in_charge:
+            start.note_answering(kernel.epoch, found)
         start.plan(found)
         for row in () if found is None else found.schemas:
             self._requests.schemas[row.id] = SchemaOwner(row.version, OwnerKind(row.owner_kind), row.owner)

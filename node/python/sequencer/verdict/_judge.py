@@ -31,10 +31,13 @@ from sequencer.verdict._rehearsals import Rehearsed, judge_return, judge_rounds
 from sequencer.verdict._replicas import choose_method, judge_method, judge_replicas
 from sequencer.verdict._values import Terms, Verdict
 from sequencer.verdict.past_rules import judge_past
+from sequencer.verdict.repairs import judge_repair
 
 
 def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
     """Return the verdict on a switch, from the leader's view of a service, which contains the replicas' reports."""
+    if terms.repair:
+        return judge_repair(view, terms, gates)
     case = read_case(view, terms)
     method = choose_method(case, terms)
     is_withdrawn = any(one.version == case.version for one in view.withdrawn)

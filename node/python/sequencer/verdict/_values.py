@@ -15,6 +15,9 @@ from sequencer.catalogue.contract import Conflict
 from sequencer.node.service_status import Halt
 
 _VERSION_MAX: Final = 2**31 - 1
+UNCOMPARED: Final = "uncompared"
+MIGRATIONS: Final = "migrations"
+"""Names of consents to a repair."""
 
 
 class HandledSchema(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,6 +83,78 @@ class ContractCheck(msgspec.Struct, frozen=True, kw_only=True):
     more: int = 0
 
 
+class ChangedSum(msgspec.Struct, frozen=True):
+    """The sum of one numeric field over the rows that differ; `field` is empty if the rows are numbers."""
+
+    field: str
+    before: str
+    after: str
+
+
+class ChangedRow(msgspec.Struct, frozen=True):
+    """One row that differs, as text. `key` is empty for a single value, and a side without the row is empty too."""
+
+    key: str
+    before: str
+    after: str
+
+
+class Changes(msgspec.Struct, frozen=True, kw_only=True):
+    """The rows of one attribute that a repair changes, or the outputs of one class that it computes otherwise.
+
+    Values stand between « and ».
+
+    Attributes:
+        name: `Machine.attribute`, or the name of the class.
+        schema: Schema id of the outputs; 0 for an attribute.
+        rows: The first of them. The key of an output is its position.
+    """
+
+    name: str
+    schema: int = 0
+    count: int
+    sums: tuple[ChangedSum, ...] = ()
+    rows: tuple[ChangedRow, ...] = ()
+
+
+class Decision(msgspec.Struct, frozen=True):
+    """An input to which the code of a repair gives outputs of another number, class or id than the log has."""
+
+    position: int
+    text: str
+
+
+class RepairReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What one replica has found by computing the state again.
+
+    Attributes:
+        request: Position of the request.
+        epoch: Epoch at whose base it has begun.
+        position: Position up to which it has computed the state.
+        is_done: Whether it has compared the state with the present one there, or has given up.
+        problem: Why this state must not be used; empty if nothing but `decisions` and `losses` is against it.
+        decided: Number of inputs with other decisions; `decisions` has the first ones.
+        attributes: Differences from the present state.
+        outputs: Differences from the outputs in the log, which stay as they are.
+        losses: What needs a consent, in plain words, by the name of that consent.
+        file: File on the replica's host with a line of JSON for each differing output and decision.
+        seconds: Time that it needs to load a whole state, and so perhaps for the switch.
+    """
+
+    request: int
+    epoch: int
+    position: int = 0
+    is_done: bool = False
+    problem: str = ""
+    decided: int = 0
+    decisions: tuple[Decision, ...] = ()
+    attributes: tuple[Changes, ...] = ()
+    outputs: tuple[Changes, ...] = ()
+    losses: dict[str, str] = {}
+    file: str = ""
+    seconds: float = 0.0
+
+
 class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     """What one replica tells the leader about itself, once per second and after news.
 
@@ -129,6 +204,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         failures: Messages that it has undone and refused since its start, because their handler has raised.
         failed_at: Position of the newest one; 0 for none.
         key_use: The caller that has used the largest part of its `keys_max`; None for none.
+        knows_repairs: Whether its release can follow a repair, and a switch to the active version.
+        repair: Its part in the newest repair of its version; None for none.
     """
 
     version: int
@@ -173,6 +250,8 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     failures: int = 0
     failed_at: int = 0
     key_use: KeyUse | None = None
+    knows_repairs: bool = False
+    repair: RepairReport | None = None
 
 
 class Terms(msgspec.Struct, frozen=True, kw_only=True):
@@ -188,6 +267,7 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True):
         force: Whether a transfer ignores the gates and all comparisons. Its rehearsal must still succeed.
         is_planned: Whether the switch is for a later position, so that only a `promote` frame can make it.
         rehearsed_since: Only a rehearsal that was requested at this position or later counts.
+        repair: Epoch from whose base the version computes the state again; 0 if it takes over the present state.
     """
 
     version: Annotated[int, Meta(ge=0, le=_VERSION_MAX)] = 0
@@ -199,6 +279,7 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True):
     force: bool = False
     is_planned: bool = False
     rehearsed_since: Annotated[int, Meta(ge=0)] = 0
+    repair: Annotated[int, Meta(ge=0, le=2**32 - 1)] = 0
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
@@ -208,7 +289,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         version: Version whose code would answer; 0 if none was named, and none was found.
         run_by: Version whose replicas would run that code, after a return inside their process; None for its own.
         continues: Version whose code answers now.
-        kind: `rollback` if the code is older than that of `continues`; otherwise `promotion`.
+        kind: `repair` for a repair; `rollback` if the code is older than that of `continues`; otherwise `promotion`.
         method: How the version would get its state; None if its replicas have no method in common.
         epoch: Newest epoch of the service. An approval names it, so any other switch ends the approval.
         code: Digest of the code of the version's replicas; empty if they differ, or if there are none.

@@ -28,8 +28,10 @@ def plan_switch(
     assert verdict.is_ready and verdict.method is not None  # noqa: S101  # the caller has refused otherwise
     least_s = _HALTED_TIMEOUT_S if verdict.is_halted else _TIMEOUT_S_MIN
     timeout_s = timeout_s or min(least_s + _PAUSES * (verdict.pause_s or 0.0), TIMEOUT_S_MAX)
+    is_repair = verdict.kind is SwitchKind.REPAIR
+    goes_back = verdict.version < verdict.continues if is_repair else verdict.kind is SwitchKind.ROLLBACK
     # fault: rollback-admits-newer-messages
-    lowers_schemas = verdict.kind is SwitchKind.ROLLBACK and verdict.run_by is None
+    lowers_schemas = goes_back and verdict.run_by is None
     return SwitchRecord(
         seen=verdict.epoch,
         version=encode_version(verdict.version, verdict.run_by or verdict.version),
@@ -42,6 +44,6 @@ def plan_switch(
         code=verdict.code,
         image=image,
         previous_image=previous_image,
-        may_lose=("*",) if "*" in terms.may_lose else terms.may_lose,
+        may_lose=verdict.lost if is_repair else ("*",) if "*" in terms.may_lose else terms.may_lose,
         schemas=tuple((one.id, one.version) for one in verdict.reports[0].schemas) if lowers_schemas else (),
     )

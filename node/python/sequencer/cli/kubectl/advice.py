@@ -16,6 +16,7 @@ from sequencer.admin._gateway_holds import GIVE_STORES
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import on_kubernetes, with_suffix
 from sequencer.kubernetes._ownership import Ownership
+from sequencer.node.upgrade_check import ON_KUBERNETES
 
 _INSTEAD = {
     "member add": on_kubernetes("scale", "seq/{cluster}", "--replicas", "NUMBER"),
@@ -97,6 +98,7 @@ FINDINGS: dict[str, tuple[Step, ...]] = {
         ),
         on_kubernetes("sequencer replace", "{cluster}", "MEMBER", purpose="If the disk is faulty"),
     ),
+    **{code: (Step(text),) for code, text in ON_KUBERNETES.items()},
     "no_tls": (Step("Turn on TLS with `spec.tls`; see docs/guides/certificates.md."),),
     "plain_programs": (Step("Give them certificates, and then set `spec.tls.plainPrograms` to false."),),
     "no_backup": (Step("For a backup, set `spec.backup`; see docs/guides/backup-kubernetes.md."),),

@@ -29,7 +29,7 @@ def make_app(command: str | None = None) -> Commands:
     app.callback()(program_options)
     own = {
         **{name: app.command(rich_help_panel="Clusters") for name in _CLUSTERS},
-        **{name: app.command(rich_help_panel="New versions of services") for name in _VERSIONS},
+        **{name: app.command(rich_help_panel="New versions of services") for name in (*_VERSIONS, "repair")},
         "transfer": app.old_command("transfer", now=f"{_NAME} leader transfer"),
     }
     source = None if command in own else sequencer_app.make_app(command)

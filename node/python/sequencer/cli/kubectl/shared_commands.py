@@ -76,6 +76,7 @@ CHECKS: dict[str, Callable[[Ownership, Values], None]] = {
     "service force-promote": lambda owner, given: owner.check_forced_promotion(
         _service(owner, given), given["version"]
     ),
+    "service repair": lambda owner, given: owner.check_repair(_service(owner, given), given.get("version")),
     "service rewind": lambda owner, given: owner.check_rewind(_service(owner, given)),
     "service cancel": lambda owner, given: owner.check_cancellation(_service(owner, given)),
     "service delete": lambda owner, given: owner.check_deletion(_service(owner, given)),
@@ -105,6 +106,16 @@ def add_shared_commands(app: typer.Typer, source: typer.Typer, path: tuple[str, 
         add_shared_commands(inner, group.typer_instance, (*path, str(group.name)))
         if inner.registered_commands or inner.registered_groups:
             app.add_typer(inner, name=group.name)
+
+
+def shared_command(source: typer.Typer, path: str) -> Callable[..., None]:
+    """Return one command of a group, for a shorter name in the plugin."""
+    name = path.rpartition(" ")[2]
+    (callback,) = (one.callback for one in source.registered_commands if command_name(one) == name)
+    assert callback is not None  # noqa: S101  # a decorator has registered it
+    command = _on_kubernetes(callback, path)
+    command.__name__, command.__doc__ = name, _help(inspect.getdoc(callback) or "").replace(path, name)
+    return command
 
 
 @contextmanager

@@ -2,7 +2,7 @@
 
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands, RunByDefault
-from sequencer.cli.service import canary, change, expect, history, run, status
+from sequencer.cli.service import canary, change, expect, history, repair, run, status
 
 _RUN = "run"
 _START_HELP = """Run one replica of a new version beside the active one.
@@ -26,6 +26,7 @@ app.command(epilog=EPILOG)(status.status)
 app.command(epilog=EPILOG)(history.history)
 app.command(epilog=EPILOG)(change.snapshot)
 app.command(epilog=EPILOG)(change.skip)
+app.command(epilog=EPILOG)(repair.repair)
 app.command(epilog=EPILOG)(change.resume)
 app.command(epilog=EPILOG)(change.force_promote)
 app.command(epilog=EPILOG)(change.rewind)

@@ -69,7 +69,7 @@ def _row(entry: SwitchEntry) -> tuple[object, ...]:
         entry.kind.value,
         entry.continues,
         entry.version if entry.run_by is None else f"{entry.version} (run by {entry.run_by})",
-        _STATES[entry.method],
+        "computed again" if entry.kind == "repair" else _STATES[entry.method],
         "done" if entry.outcome == "converted" else entry.outcome.value,
         "" if entry.start is None else entry.start,
         entry.code,

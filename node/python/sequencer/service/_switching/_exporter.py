@@ -257,9 +257,21 @@ class Exporter:
                 exported = self._writer.write(
                     exported, path, lambda: complete_export(source(), version, (), amend, known)
                 )
-        self._switch = at
+        self.deliver_for_switch(exported, path)
+
+    def write(self, place: Exported, make: Callable[[], Iterable[Piece]]) -> tuple[Exported, Path]:
+        """In any thread, write an export that another part of the replica makes; see `ExportWriter.write`."""
+        return self._writer.write(place, path := self.new_path(), make), path
+
+    def new_path(self) -> Path:
+        """Return the name of a file that no other export has had."""
+        return next(self._paths)
+
+    def deliver_for_switch(self, exported: Exported, path: Path) -> None:
+        """Take a written export to the log or the stores, as the answer to the pending switch."""
+        self._switch = Position(exported.request)
         self._deliver(exported, path, is_lasting=True)
-        self._of_switch = self._deliveries[at]
+        self._of_switch = self._deliveries[exported.request]
 
     def lacks_head(self, kernel: Kernel | NativeKernel) -> bool:
         """Return whether another replica has probably the head of a chain, which this one lacks."""
@@ -316,6 +328,7 @@ class Exporter:
         """Drop all requests, and end the copies."""
         self._copies.kill()
         self._chain.interrupt()
+        self._is_link = False
         for request in [*self._wanted, *self._running, *self._threads, *self._deliveries]:
             self.drop(request)
 

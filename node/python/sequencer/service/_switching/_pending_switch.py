@@ -9,6 +9,7 @@ from typing import Final
 
 from sequencer._records._switch_records import (
     Converted,
+    SwitchKind,
     SwitchMethod,
     SwitchRecord,
     Void,
@@ -46,6 +47,8 @@ class Pending:
     began_s: float
     export: LoggedExport | None = None
     fetch: Future[bytes | LoadedExport] | None = None
+    own: LoadedExport | None = None
+    """The state in the export, if this replica has computed it too, so that it need not be loaded."""
     continued: Continued[Kernel] | Continued[NativeKernel] | None = None
     exported: tuple[Position, int] | None = None
     """Position of this replica's export, and the last output of a dispute. Late outputs call for another export."""
@@ -61,6 +64,11 @@ class Pending:
     def between(self, start: Position, end: Position) -> bytes | None:
         """Return the log between two positions; None unless exactly that has been kept."""
         return bytes(self.frames) if (start, end) == (self.at, self.at + len(self.frames)) else None
+
+    @property
+    def is_repair(self) -> bool:
+        """Whether the next version exports the state, and not the active one."""
+        return self.record.kind is SwitchKind.REPAIR
 
     @property
     def is_transfer(self) -> bool:
@@ -96,7 +104,7 @@ class Converter:
     def vote(self, pending: Pending, export: LoggedExport) -> None:
         """Convert the exported state once it is here, and send its digest or make the switch void."""
         record = pending.record
-        if export.needs_store:
+        if export.needs_store and pending.own is None:
             pending.fetch = pending.fetch or self._tables.fetch(export)
             with contextlib.suppress(TimeoutError):
                 pending.fetch.exception(_FETCH_WAIT_S)
@@ -162,10 +170,10 @@ class Converter:
         record, follower = pending.record, self._follower
         assert pending.export is not None  # noqa: S101  # the callers have looked
         if pending.is_transfer:
-            if pending.fetch is None and self._tables.position is not None:
+            if pending.fetch is None and pending.own is None and self._tables.position is not None:
                 pending.fetch = self._tables.fetch(pending.export)
             alone = partial(self._tables.load_alone, pending.export)
-            data = interruptibly(alone if pending.fetch is None else pending.fetch.result)
+            data = pending.own or interruptibly(alone if pending.fetch is None else pending.fetch.result)
             return self._snapshots.loader.continue_from(
                 data, epoch=record.epoch, number=record.version, skips=follower.skips
             )

@@ -1,7 +1,7 @@
 """What a replica does at the typed records of its service; docs/internals/switches.md describes the protocol.
 
 1. At `switch`, every kernel holds in front of the record, and the replica reads ahead for the decision.
-2. An active replica exports its state once the log has its last output.
+2. An active replica exports its state once the log has its last output. For a repair, the next version does: `_repair`.
 3. At `exported`, a replica of the next version converts the state, and votes with the digest: `_pending_switch`.
 4. At `void`, every kernel goes on from the record. At `converted`, a replica with the code of the next version goes on
    with the converted state, and all others become standbys.
@@ -28,6 +28,7 @@ from sequencer._records._switch_records import (
     ExportPurpose,
     ExportWanted,
     Record,
+    RepairWanted,
     SwitchRecord,
     Void,
     VoidReason,
@@ -42,6 +43,7 @@ from sequencer.service._leader._record_sender import RecordSender
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
 from sequencer.service._readiness import LAG_BYTES_MAX
+from sequencer.service._repair._repairs import Repairs
 from sequencer.service._saving._snapshots import ReplicaSnapshots
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._switching._base_schedule import BaseSchedule
@@ -80,6 +82,7 @@ class Switches:
         records: RecordSender,
         exporter: Exporter,
         tables: HeldTables,
+        repairs: Repairs,
         environment: Environment,
         code: str,
         queries: Callable[[], Sequence[Query]],
@@ -93,6 +96,7 @@ class Switches:
         self._records = records
         self._exporter = exporter
         self._tables = tables
+        self._repairs = repairs
         self._environment = environment
         self._converter = Converter(
             settings, follower, snapshots=snapshots, records=records, tables=tables, code=code
@@ -129,7 +133,7 @@ class Switches:
         """Time at which `turn` has work."""
         if self._pending is not None and self._pending.fetch is not None and not self._pending.has_voted:
             return 0.0
-        return self._exporter.due_s if self._exporter.is_busy else math.inf
+        return min(self._exporter.due_s if self._exporter.is_busy else math.inf, self._repairs.due_s)
 
     def on_kernel(self) -> None:
         """Forget what concerned the previous kernel."""
@@ -175,6 +179,8 @@ class Switches:
                 self._on_switch(at, record)
             case ExportWanted():
                 self._on_wanted(at, record)
+            case RepairWanted() if at >= self._start.end:
+                self._repairs.on_wanted(at, record)
             case ExportPart():
                 self._exporter.on_part(record)
             case Void() if pending is not None and record.request == pending.at:
@@ -239,7 +245,7 @@ class Switches:
             facts = {"position": record.position, "replica": record.replica}
             _LOG.error("another replica has exported another state than this one", extra={"facts": facts})
         if pending is not None and record.request == pending.at:
-            pending.export = export
+            pending.export, pending.own = export, self._repairs.on_exported(record)
             if differs:
                 text = (
                     f"replicas {record.replica} and {self._settings.replica} have exported different states"
@@ -283,6 +289,7 @@ class Switches:
         follower = self._follower
         self._end()
         self._exporter.on_void(pending.at)
+        self._repairs.on_void()
         facts = {"position": pending.at, "reason": void.reason.value, "why": void.text}
         _LOG.warning(
             "the switch to %s is void", LogVersion.read(pending.record.version), extra={"facts": facts}
@@ -296,6 +303,7 @@ class Switches:
         follower, start = self._follower, self._start
         assert pending.export is not None  # noqa: S101  # the leader admits `converted` only behind `exported`
         self._end()
+        self._repairs.on_converted(at)
         start.note(converted, is_transfer=pending.is_transfer)
         facts = {"epoch": converted.epoch, "start": converted.start}
         _LOG.info("%s answers from now on", LogVersion.read(converted.version), extra={"facts": facts})
@@ -303,7 +311,8 @@ class Switches:
             self._adopt(pending, converted, at)
         elif follower.stage is Stage.RESTORING:
             # The version that the base continues may return by a rewind, with the state that it has exported.
-            self._restore(pending.export, is_usable=pending.record.continues == self._settings.version)
+            is_own = pending.record.continues == self._settings.version and not pending.is_repair
+            self._restore(pending.export, is_usable=is_own)
         elif (
             follower.stage.has_state
             and not (start.is_own(converted.version) or start.has_code(converted.version))
@@ -345,6 +354,7 @@ class Switches:
             is_current: Whether the whole log has been read, and a leader accepts outputs.
         """
         pending, exporter, kernel = self._pending, self._exporter, self._follower.kernel
+        self._repairs.turn(now_s, pending)
         if pending is not None and self._reader.has_read_all:
             if pending.export is None:
                 self._export(pending, mode, now_s)
@@ -397,7 +407,7 @@ class Switches:
         place = kernel.position, 0 if follower.dispute is None else follower.dispute.last_k
         if self._exporter.gives_up_link():
             pending.exported = None
-        if pending.exported == place or not self._may_export(mode, now_s):
+        if pending.is_repair or pending.exported == place or not self._may_export(mode, now_s):
             return
         if ahead is None or not (ahead.is_complete or mode is Mode.CONTRADICTING):
             return
