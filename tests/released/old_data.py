@@ -69,7 +69,7 @@ def stop(cluster: MixedCluster) -> int:
 def cluster_of(directory: Path, builds: Mapping[int, Build], *, start: bool = True) -> MixedCluster:
     """Create a cluster on the data in a directory, with the original identities and new free ports."""
     written = {node: config_path(directory, node).read_text(encoding="utf-8") for node in builds}
-    cluster = MixedCluster(directory, builds, limits=LIMITS, start=start)
+    cluster = MixedCluster(directory, builds, limits=LIMITS, start=start, version=None)
     for node, text in written.items():
         new = cluster.configs[node]
         old = parse_config(text)

@@ -28,6 +28,7 @@ from released.tellers import GROUP, Tellers
 from released.write_programs import write_programs
 from released.write_records import write_records
 from released.write_switches import write_sites, write_switches
+from released.write_two_codes import write_two_codes
 from sequencer.cli.exits import ExitCode
 from support.processes.dev_cluster import wait_for
 from support.processes.probes import free_address
@@ -45,6 +46,7 @@ def main() -> None:
         write_records,
         write_switches,
         write_sites,
+        write_two_codes,
         write_programs,
     ):
         path = archive_path(released.name, write.__name__.removeprefix("write_"))

@@ -14,6 +14,8 @@ from sequencer.types import FrameKind
 
 RECOVERY_S = 60.0
 """Time within which a backup is restorable again, once nothing is in its way."""
+NEXT_CHECK_S = 45.0
+"""Time within which the archiver checks a store again. A harmed store counts only after such a check."""
 
 
 class History(Operations):
@@ -408,8 +410,11 @@ class History(Operations):
             if attempt % 20 == 5:
                 self._fill()
                 self.snapshot("all", None)
+            late_s = max([end_s, *(one + NEXT_CHECK_S for one in stored_s.values() if one < end_s)])
             require(
-                self.system.time() < end_s, "a backup recovers", f"the archiver says {main.archiver_status()}"
+                self.system.time() < late_s,
+                "a backup recovers",
+                f"the archiver says {main.archiver_status()}",
             )
         main.destroy()
         has_damage = any(self.stores[url].has_damage for url in main.stores)

@@ -216,6 +216,11 @@ class Operations(Restores):
         self._fill()
         self._fill()
         self.wait()
+        claims = (main.archiver_status() or {}).get("stores", ())
+        if any(one["replay_from"] is None for claim in claims for one in claim["services"]):
+            # No log is trimmed while a store lacks the state of a service. The status names this step.
+            self.snapshot("all", dice)
+            self.ground.run(3.0)
         status, stores = main.status(), [self.stores[url] for url in main.stores]
         start, floor = max(status.positions.start, main.log.start), status.retention.floor
         held = [self.stores[one.store] for one in status.retention.stores if one.store in main.stores]
@@ -519,6 +524,8 @@ class Operations(Restores):
         if what == "snapshots":
             names = [one for one in names if "/snapshots/" in one]
         elif what == "oldest":
+            # A locked store also keeps the temporary copies of `backup encrypt`.
+            names = [one for one in names if parts_among([one])]
             names = sorted(names, key=lambda one: parts_among([one])[0].first)[: dice.randint(1, 3)]
         elif what == "middle":
             names = names[len(names) // 2 :][:1]

@@ -21,6 +21,7 @@ from released.rollout import Rollout
 from released.scene import Scene, audit, compare_snapshots, service_command
 from released.tellers import Tellers
 from sequencer.cli.exits import ExitCode
+from sequencer.node.upgrade_check import OLDEST_VERSION
 
 
 @pytest.mark.parametrize("release", releases_with("cluster"))
@@ -28,7 +29,7 @@ def test_a_cluster_goes_on(tmp_path: Path, release: str) -> None:
     facts = unpack(release, "cluster", "whole", tmp_path)
     with cluster_of(tmp_path, MEMBERS) as cluster, contextlib.ExitStack() as stack:
         assert cluster.wait_until_all_agree() >= facts["end"]
-        assert cluster.admin(1).status().cluster_version == CLUSTER_VERSIONS[release]
+        cluster.wait_for_version(max(OLDEST_VERSION, CLUSTER_VERSIONS[release]))
         tellers = Tellers(cluster)
         payers = [PayerRecord(tmp_path, f"payer-{number}") for number in (1, 2)]
         scene = Scene(cluster, stack, (CURRENT, CURRENT), first_payer=len(payers) + 1)

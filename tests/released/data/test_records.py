@@ -35,7 +35,7 @@ def test_a_cluster_of_version_3_continues_from_its_base_and_is_finalized(
     books = Books(**facts["books"])
     with cluster_of(tmp_path, MEMBERS) as cluster, contextlib.ExitStack() as stack:
         assert cluster.wait_until_all_agree() >= facts["end"]
-        assert cluster.admin(1).status().cluster_version == 3
+        cluster.wait_for_version(5)
         history = service_command(cluster, CURRENT, "history", SERVICE, *cluster.admin_access)
         assert_contains(json.loads(history), facts["history"])
         # The second replica has no snapshot, and lacks the code of version 1. So only the base can give it the state.

@@ -1,5 +1,6 @@
 """Without `retain_bytes`, a node trims what a restorable backup has, and nothing else. The cluster is stepped."""
 
+import shutil
 from pathlib import Path
 
 import msgspec
@@ -8,6 +9,7 @@ from life import shell
 from sequencer.admin import Admin
 from sequencer.archiving import _verifier
 from sequencer.backup import BackupStores, StoredCluster
+from sequencer.backup._store_names import is_tunnel_to
 from sequencer.errors import FailedError, NotAuthorizedError
 from sequencer.object_store import ObjectStore, new_key
 from support.logs.stored import damage
@@ -167,6 +169,28 @@ def test_a_manual_trim_needs_each_store_of_the_backup_or_consent(stored, named):
         Admin(backup.cluster.connection).trim(floor)
     assert backup.cluster.status().retention.floor == 0
     assert trim(floor, *stores, "--unchecked").code == 0 and backup.cluster.status().retention.floor == floor
+
+
+def test_a_copy_of_a_store_does_not_stand_for_it_in_a_manual_trim(stored, tmp_path):
+    backup, at, floor = stored
+    copy = shutil.copytree(backup.directory / "two", tmp_path / "copy")
+    damage(backup.path("two", at))
+    assert trim(floor, "--store", backup.url("one"), "--store", str(copy)).is_refused
+    assert backup.cluster.status().retention.floor == 0
+
+
+@pytest.mark.parametrize(
+    ("url", "name", "is_tunnel"),
+    [
+        ("s3://b/f?endpoint=http://127.0.0.1:4000", "s3://b/f?endpoint=http://store:9000", True),
+        ("s3://b/f?endpoint=http://127.0.0.1:4000", "s3://b/f", True),
+        ("s3://b/g?endpoint=http://127.0.0.1:4000", "s3://b/f", False),
+        ("s3://b/f?endpoint=http://mirror:9000", "s3://b/f?endpoint=http://store:9000", False),
+        ("s3://b/f", "s3://b/f?endpoint=http://store:9000", False),
+    ],
+)
+def test_only_a_tunnel_gives_a_store_another_url(url, name, is_tunnel):
+    assert is_tunnel_to(url, name) == is_tunnel
 
 
 def pass_hour(backup):

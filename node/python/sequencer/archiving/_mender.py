@@ -70,6 +70,11 @@ class Mender:
         return self.archiver.is_restorable
 
     @property
+    def can_be_verified(self) -> bool:
+        """Whether the store takes writes, and is restorable or only needs the repair that a verification makes."""
+        return not self.is_failing and (self.is_restorable or self.archiver.check.verdict.is_unreadable)
+
+    @property
     def share(self) -> Share:
         """Whether the shared hold stands for the store."""
         return self.archiver.share

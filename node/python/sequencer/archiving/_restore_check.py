@@ -91,7 +91,7 @@ class _Check(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """All points of a store that can be restored."""
+    """Result of a search through a whole store for the points that can be restored."""
 
     window: Window
     began_at: datetime
@@ -110,6 +110,8 @@ class CheckResult(NamedTuple):
     services: tuple[ServiceWindow, ...] = ()
     """From where each service and gateway group computes its state; with their windows if there is a survey."""
     survey: Survey | None = None
+    is_unreadable: bool = False
+    """Whether the only obstacle is a part that the store lists, and that a repair may store again."""
 
 
 class RestoreCheck:
@@ -168,8 +170,9 @@ class RestoreCheck:
             )
         if now.obstacle:
             return CheckResult(now.obstacle, now.began_at, now.services)
+        why = found.window.obstacle
         return CheckResult(
-            found.window.obstacle or _UNREAD.render(), found.began_at, found.window.services, found
+            why or _UNREAD.render(), found.began_at, found.window.services, found, is_unreadable=not why
         )
 
     @property

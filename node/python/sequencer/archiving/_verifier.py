@@ -2,8 +2,8 @@
 
 1. The leader names the log that is due for a trim. The archiver reads that log whole from each of its stores that has a
    hold, compares the hashes, and stores again what is damaged or missing. Only then does it request the trim.
-2. Each hour, the *scrub* does the same for a 360th of the log in each store. A round takes 15 days, and at most twice
-   as long if the log grows at a steady rate. Damage that no other copy repairs is noted in the store.
+2. Each hour, the *scrub* reads and repairs the next 360th of the log in each store. So it reads all of it in 15 days,
+   or in up to 30 if the log grows steadily. If no other copy can repair a part, it notes the damage in the store.
 
 Invariant: an automatic trim removes only log that this process has just read intact from each of its stores with a
 hold. Each attempt reads all of it again, and its result expires. So no trim deletes the last good copy.
@@ -87,15 +87,14 @@ class Verifier:
             return 0.0
         names = {one.store for one in answer.facts.stores}
         held = [one for one in self._menders if one.name in names]
-        if not (
-            answer.facts.to_trim and held and all(one.is_restorable and not one.is_failing for one in held)
-        ):
+        if not (answer.facts.to_trim and held and all(one.can_be_verified for one in held)):
             return _PAUSE_S_MIN
+        is_restorable = all(one.is_restorable for one in held)
         span = Span(*map(Position, answer.facts.to_trim))
         try:
             # fault: trim-trusts-the-hold
             if all(self._verify(one, span, tickets[one]) for one in held):
-                self._verified = span.end, self._clock.time()
+                self._verified = (span.end, self._clock.time()) if is_restorable else None
                 return self._pause.take()
             why = "a store lacks a part of it, which could not be stored again"
         except SequencerError as error:
@@ -112,7 +111,7 @@ class Verifier:
                 raise UnavailableError(
                     f"The nodes have not confirmed the log in {mender.name}.", retry_after_s=_PAUSE_S_MIN
                 )
-            # A gap can only be filled up to the end of a frame.
+            # The span may end within a frame, but a repair stores whole frames. So it goes on to the end of that part.
             end = next((part.end for part in archiver.archive.parts_from(span.end - 1)), archiver.position)
             missing = mender.repair(Span(span.first, end), self._nodes, reads=True).missing
         return all(one.first >= span.end for one in missing)

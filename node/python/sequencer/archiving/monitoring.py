@@ -158,7 +158,7 @@ class BackupMonitor(Collector):
             trouble = (
                 trouble or f"no leader answers, so the end of the log is unknown ({self._watch.why_silent})"
             )
-        obstacle, checked_at, services, survey = archiver.check.verdict
+        obstacle, checked_at, services, survey, _ = archiver.check.verdict
         if (own := archiver.obstacle) and own != obstacle:
             obstacle, survey = own, None
         return StoreStatus(

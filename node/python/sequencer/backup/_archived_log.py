@@ -51,13 +51,20 @@ class ArchivedLog:
     def first(self, upto: Position) -> Position | None:
         """Return the earliest position at which `open` succeeds. This lists the whole log.
 
-        It is None if no store has the log in front of `upto`, and if one cannot be listed, since that may have more.
+        It is None if no store has the log in front of `upto`.
+
+        Raises:
+            SequencerError: A store cannot be listed, so it may have more.
         """
-        try:
-            runs = [run for archive in self._archives for run in archive.runs()]
-        except SequencerError:
-            return None
+        runs = [run for archive in self._archives for run in archive.runs()]
         return min((first for first, end in runs if first < upto <= end), default=None)
+
+    def looks_wiped(self) -> bool:
+        """Return whether a store has nothing of the cluster, as if it were not mounted, or parts without data."""
+        return any(
+            not any(one.store.scan(f"clusters/{one.cluster}")) or one.empty_objects()
+            for one in self._archives
+        )
 
     def open(self, position: Position, upto: Position, after: Anchor | None = None) -> bool:
         """Begin at a position; return False if no store has the log from there up to `upto`.

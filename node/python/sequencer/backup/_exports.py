@@ -1,7 +1,7 @@
 """Exported states in a backup: their names in a store, and which of them a restore or an audit needs.
 
 ```text
-clusters/CLUSTER/services/ID/exports/REQUEST-HASH.data       for a switch or a base; never deleted
+clusters/CLUSTER/services/ID/exports/REQUEST-HASH.data       for a switch, a base or a repair; never deleted
 clusters/CLUSTER/services/ID/links/EPOCH/REQUEST-HASH.data   exports with tables, which that of a switch may continue
 ```
 The *base* of a service is its newest converted transfer, or its newest `base` export. Replicas without state start
@@ -152,6 +152,8 @@ def export_problem(stores: Sequence[ObjectStore], cluster: str, export: BaseExpo
     search = _Search(stores, cluster, export.service, reads=reads)
     while record.place is ExportPlace.STORE:
         problem, parent = search.find(record, folder)
+        if problem and folder != "exports" and not (of_repair := search.find(record, "exports"))[0]:
+            problem, parent = of_repair
         if problem:
             places = ", ".join(str(store.location) for store in stores)
             file = export_name(cluster, export.service, record, folder)

@@ -94,6 +94,9 @@ def repair_log(
     for part, is_intact in checked:
         on_checked(part.size())
         if not is_intact:
+            if not archive.lists(part):
+                # A merge has replaced it meanwhile. If it was lost instead, it leaves a gap.
+                continue
             if not any(_replace(archive, part, source) for source in sources):
                 if archive.lists(part):
                     repair.damaged.append(Span(part.first, part.end))

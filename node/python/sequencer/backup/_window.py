@@ -189,8 +189,10 @@ class WindowFinder:
             ]
             ranges = [(first, last) for both in halves for first, last in both if first <= last]
         for first, last in ranges:
-            began = whole.first if first == whole.start else _time_at(run, state, Position(first))
-            yield RestorableRange(first, last, began, _time_at(run, state, Position(last)))
+            # Damage at the edge of an old range must not hide the later ones.
+            with suppress(CorruptionError):
+                began = whole.first if first == whole.start else _time_at(run, state, Position(first))
+                yield RestorableRange(first, last, began, _time_at(run, state, Position(last)))
 
     def _before_bases(self, run: _Run, state: CoreState) -> list[CoreState]:
         """Return states that name the bases which the newest switches before a state have replaced."""

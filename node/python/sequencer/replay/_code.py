@@ -17,6 +17,7 @@ from sequencer.service.machine_loader import Machines, native_of, python_machine
 from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
 from sequencer.state_machine._snapshot import SavedEpoch, unpack
 from sequencer.state_machine.exports import Continued, Export, read_export
+from sequencer.state_machine.versions import LogVersion
 
 
 class Origin(NamedTuple):
@@ -56,6 +57,13 @@ class Code:
         """Return the state machines of a version, if the replay has them, and they are in Python."""
         return python_machines(self.machines.get(version, ()))
 
+    def own_number(self, number: int) -> int:
+        """Return the version of an epoch whose state is given. After a return to this code, it needs no other."""
+        logged = LogVersion.read(number)
+        return (
+            self.version if logged.version == self.version and logged.runner not in self.machines else number
+        )
+
     def origin(self, snapshot: bytes | memoryview | None) -> Origin:
         """Return position and epochs of a snapshot."""
         if snapshot is None:
@@ -67,6 +75,7 @@ class Code:
                 replace(it, start=min(it.start, body.position)) if it.number == 1 else it
                 for it in body.epochs
             ]
+            epochs = [replace(it, version=self.own_number(it.version)) for it in epochs]
             return Origin(body.position, epochs, body.epoch_index, is_continued)
         kernel = self.kernel(Chain(self.version), snapshot)
         epoch = SavedEpoch(kernel.epoch, kernel.epoch_version, kernel.position, 0, [], None, 0, False)

@@ -19,6 +19,7 @@ from sequencer._records._switch_records import (
     Exported,
     ExportPurpose,
     ExportWanted,
+    SwitchKind,
     SwitchMethod,
     SwitchRecord,
     Void,
@@ -66,6 +67,7 @@ class Epoch:
         closed_at: End of its `output_end` frame, or of the record of `last`. It has no outputs behind that.
         abandoned_at: Position of the take-over, from which on the next version sends its outputs.
         abandoned_k: Output sequence of its last output in front of the take-over.
+        is_replaced: Whether a repair has ended it. `last` is then the repaired state, and not that of this epoch.
         k: Highest output sequence that frames other than outputs name.
     """
 
@@ -82,6 +84,7 @@ class Epoch:
     closed_at: Position | None = None
     abandoned_at: Position | None = None
     abandoned_k: int = 0
+    is_replaced: bool = False
     k: int = 0
 
     def contains(self, position: int) -> bool:
@@ -222,4 +225,5 @@ class Epochs:
             epoch.source, epoch.converted, epoch.converted_at = source, converted, at
             if (before := self._find(source.record.epoch)) is not None:
                 before.last, before.closed_at, before.k = source, source.end, source.record.k
+                before.is_replaced = switch.kind is SwitchKind.REPAIR
         self.all.append(epoch)

@@ -277,7 +277,8 @@ class Run:
         """Stop applying the log, and compare the state with the export that the service has made here."""
         kernel, self._is_held = self.kernel, True
         self._take_outbox()
-        last = None if self._last is None else self._last.last
+        # fault: replay-compares-the-repaired-state
+        last = None if self._last is None or self._last.is_replaced else self._last.last
         # Versions that halt at the same input begin their epochs at one position, so only the export tells them apart.
         epochs = self._scope.epochs
         following = next((one for one in epochs.all if one.source == last), None) or epochs.at(

@@ -173,7 +173,7 @@ def verify(
     else:
         _print_checks(found)
     if not found.is_intact:
-        advice = _repair_advice(found, has_tried=repairs)
+        advice = _repair_advice(found, has_tried=repairs or bool(accepted))
         raise _failures(found, name, cluster).within("", advice).error(FailedError)
     if name is None:
         require_log(stores, selected, ((one.store, one.cluster) for one in found.logs))
@@ -218,14 +218,16 @@ def _repair_advice(found: Verification, *, has_tried: bool) -> str:
         return ""
     if not has_tried:
         return "Before you delete anything, try --repair, with a --store for each store."
-    return as_advice(
+    steps = (
         Step(
             "If no copy of a damaged object exists, run {command} for each service, and then add --accept with the "
-            "name in brackets. A second store prevents such a loss.",
+            "name in brackets.",
             "service snapshot",
             ("NAME",),
-        )
+        ),
+        Step("If the cluster is gone, {command} shows the points that a restore can reach.", "backup status"),
     )
+    return " ".join(map(as_advice, steps))
 
 
 def _print_checks(found: Verification) -> None:
