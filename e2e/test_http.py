@@ -131,7 +131,12 @@ def test_the_move_from_a_deployment_and_later_releases_fail_no_request(
         namespace.run("run", "caller", *words, project.issuer.token("ann"))
         namespace.wait_for_pods("run=caller", 1)
         wait_for_answers()
-        objects = ("get", "deployment,service,pdb", "api", "--output=jsonpath={..resourceVersion}")
+        objects = (
+            "get",
+            "deployment,service,pdb",
+            "api",
+            "--output=jsonpath={.items[*].metadata.resourceVersion}",
+        )
         before = namespace.run(*objects)
     project.python = Path(sys.executable)
     project.edit("replicas = 1\n", "replicas = 1\nbackup = false\n")

@@ -3,10 +3,10 @@
 Only the namespace and the two local ports are replaced.
 """
 
-import socket
 from functools import partial
 
 import pytest
+from sequencer.local import free_ports
 from support.shown_output import Guide, run_shell
 
 from e2e.cluster import default_name
@@ -14,11 +14,6 @@ from e2e.plugin import config_for
 from e2e.user_shell import write_activation
 
 SECTION_S = 600.0
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
 
 
 @pytest.mark.soak
@@ -33,8 +28,9 @@ def test_five_commands_lead_to_a_transfer_and_then_to_a_second_version(namespace
         return run(f"source {activate}\n{script}", *rest)
 
     with Guide("docs/guides/start-kubernetes.md", shell) as guide:
-        guide.run("From a new project to curl", tmp_path, values={"8000": free_port()})
+        guide.run("From a new project to curl", tmp_path, values={"8000": free_ports(1)[0]})
         # The shell of the first section has ended, with its job.
         guide.run(
-            "Promote a second version", tmp_path / "ledger", values={"8001": free_port(), "kill %1;": ""}
+            "Promote a second version", tmp_path / "ledger", values={"8001": free_ports(1)[0], "kill %1;": ""}
         )
+        guide.run("Clean up", tmp_path)

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import time
 from itertools import islice
 from urllib.parse import quote
@@ -86,6 +87,14 @@ def test_each_key_that_a_command_creates_can_be_named_in_a_path(holds):
         assert holds.client.get(path, headers=holds.headers("dan", owns="a/b")).json() == held
 
 
+def test_a_key_does_not_answer_for_another_account_that_only_the_token_names(holds):
+    first, repeat, other = (hold(holds, "hal", owns, "same") for owns in ("org-a", "org-a", "org-b"))
+    assert (first.status_code, repeat.json()) == (201, first.json())
+    assert (other.json()["code"], other.json()["answer"]) == ("key_reused", first.json())
+    named = [hold(holds, "hal", owns, "named", account="org-a") for owns in ("org-a", ["org-a", "org-b"])]
+    assert (named[1].status_code, named[1].json()) == (201, named[0].json())
+
+
 def test_a_body_with_a_field_twice_runs_nothing(holds):
     headers = holds.headers("eve", "k", owns="eve")
     twice = holds.client.post("/holds", content='{"name": "a", "cents": 1, "cents": 700}', headers=headers)
@@ -116,7 +125,7 @@ def test_the_page_calls_only_an_answer_of_the_service_definite(site, holds):
         chromium.run(story())
 
 
-def test_a_repeat_gets_its_first_answer_after_a_release_that_renames_a_field(site):
+def test_a_repeat_gets_its_first_answer_after_a_release_that_renames_a_field(site, tmp_path):
     old = site.gateway().ready()
     first = old.pay("fay", "k", 5)
     code = (site.folder / "shop.py").read_text()
@@ -139,9 +148,10 @@ def test_a_repeat_gets_its_first_answer_after_a_release_that_renames_a_field(sit
     )
     assert renamed.status_code == new.pay("fay", "old", 1).status_code == 201
     assert new.balance("fay") == OPENING - 8
-    # The catalogue has the routes, so `plan` sees that callers would miss one.
-    table = site.folder / "pyproject.toml"
+    # The catalogue has the routes, so `plan` sees that callers would miss one. `dev` would deploy an edit in place.
+    copy = shutil.copytree(site.folder, tmp_path / "next", ignore=shutil.ignore_patterns(".*"))
+    table = copy / "pyproject.toml"
     table.write_text(table.read_text().replace("POST /transfers", "POST /v2/transfers"))
-    with contextlib.chdir(site.folder):
+    with contextlib.chdir(copy):
         done = site.cluster.run("plan", "-o", "json")
     assert [one["facts"]["message"] for one in json.loads(done.stdout)["breaks"]] == ["Transfer"]

@@ -145,6 +145,33 @@ def test_a_command_runs_from_its_whole_body_or_not_at_all(gateway):
     assert gateway.balance("whole") == OPENING - len(ways)
 
 
+def test_an_empty_body_is_not_taken_for_the_defaults(gateway):
+    headers = gateway.headers("empty", "k") | {"Content-Type": "application/json"}
+    assert "is empty" in gateway.client.post("/transfers", headers=headers).json()["detail"]
+    assert (
+        "is empty"
+        in gateway.client.post("/transfers", headers=gateway.headers("empty", "k")).json()["detail"]
+    )
+    assert gateway.client.post("/touch", headers=headers).status_code == 202
+
+
+def test_a_light_caller_passes_the_first_burst_of_another(site):
+    gateway, body = site.gateway(RATE=100).ready(), '{"target": "till", "cents": 1, "memo": "slow"}'
+    rest = f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n{body}"
+    callers = ["heavy"] * 60 + ["light"]
+    connections = [sent(gateway, caller, f"k{n}", rest[:-1]) for n, caller in enumerate(callers)]
+    for one in connections[:-1]:
+        one.sendall(b"}")
+    assert gateway.client.get("/healthz").is_success
+    connections[-1].sendall(b"}")
+    positions = []
+    for one in connections:
+        with one, one.makefile() as answer:
+            positions += map(int, re.findall(r"sequencer-position: (\d+)", text := answer.read()))
+    assert text.startswith("HTTP/1.1 201") and positions[-1] < max(positions)
+    gateway.kill()
+
+
 def test_the_digest_of_a_request_is_that_of_the_first_release_with_keys(site, gateway):
     body = b'{"target":"\\u00e4", "lines":[{"price":1.50}], "cents":3}'
     assert gateway.client.post(
@@ -440,6 +467,15 @@ def test_changed_code_waits_until_the_service_reads_its_commands(site, gateway, 
         changed.balance("n")
     changed.kill()
     assert site.cluster.ask_here("schema", "list") == catalogue
+
+
+def test_a_gateway_is_not_ready_while_no_service_reads_the_version_of_its_command(site, tmp_path):
+    code = write_shop(tmp_path, site.issuer) / "shop.py"
+    code.write_text(code.read_text().replace("schema=106", "schema=106, version=2"))
+    (tmp_path / "pyproject.toml").write_text(SERVICE + (GATEWAY + ROUTES).replace("http.api", "http.early"))
+    early = site.gateway(FOLDER=tmp_path)
+    assert obstacle(early, "version 2 of Touch")
+    early.kill()
 
 
 def test_a_gateway_is_not_ready_while_clients_may_not_send_a_command(site, tmp_path):

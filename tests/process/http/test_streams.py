@@ -152,8 +152,8 @@ def test_the_guide_names_the_limits_that_admit_all_streams():
 
 
 def test_each_stream_continues_at_the_site_that_replaces_its_own(chromium, tmp_path, monkeypatch):
-    (tmp_path / "store").mkdir()
-    monkeypatch.setenv("SEQUENCER_STORE", f"file://{tmp_path}/store")
+    (store := tmp_path / "store").mkdir()
+    monkeypatch.setenv("SEQUENCER_STORE", store.as_uri())
     stack, (new_port,) = contextlib.ExitStack(), free_ports(1)
 
     def pay(gateway, caller, key):
@@ -191,6 +191,13 @@ def test_each_stream_continues_at_the_site_that_replaces_its_own(chromium, tmp_p
             assert old.client.get("/events", headers=old.headers("cy")).text.startswith(": inactive:")
             for caller in ("ann", "bob", "cy"):
                 pay(new, caller, "west")
+            away = store.rename(tmp_path / "away")
+            for _ in ("no folder", "a file in its place"):
+                with new.events("bob", first) as blocks:
+                    assert {(one["event"], one["id"]) for one in blocks} == {("position", first)}
+                store.touch()
+            store.unlink()
+            away.rename(store)
             for caller, after, keys in (
                 ("bob", first, [f"east-{OPENING - 1}", "west"]),
                 ("bob", last_of_busy["id"], ["west"]),

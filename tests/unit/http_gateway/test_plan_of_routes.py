@@ -100,7 +100,7 @@ def plan(tmp_path, monkeypatch, capsys):
 
     def plan(edits, *words, deployed=(), logged=lambda form: read_form(form.to_text())):
         write(deployed)
-        owners = {1: Owner(1 + bool(deployed), None), 2: Owner(1, service_id("books"))}
+        owners = {1: Owner(1 + (NEW_ORDER[0] in deployed), None), 2: Owner(1, service_id("books"))}
         parts = tuple(
             replace(part, entries=tuple(replace(one, form=logged(one.form)) for one in part.entries))
             for part in project_parts(require_project(), Catalogue(owners=owners))
@@ -174,6 +174,51 @@ def test_a_change_that_breaks_callers_fails_until_it_is_accepted(plan, edits):
     assert not found["ok"]
     expect("\n".join(one["text"] for one in found["breaks"]))
     assert plan(edits, *{f"--accept={one['facts']['message']}" for one in found["breaks"]})["ok"]
+
+
+@pytest.mark.parametrize("fields", ["note: str = ''", "note: str = ''\n    tip: int = 25"])
+def test_a_renamed_optional_field_does_not_tell_two_versions_apart(plan, fields):
+    memo = "qty: int\n    memo: str = ''"
+    older = ("# older", ORDER_V1.replace("qty: int", memo))
+    found = plan(
+        [("qty: int", f"qty: int\n    {fields}"), NEW_ORDER[0], older], deployed=[("qty: int", memo)]
+    )
+    assert not found["ok"] and [one["facts"]["message"] for one in found["breaks"]] == ["Order"]
+
+
+@pytest.mark.parametrize(
+    ("options", "kind", "is_ok"),
+    [("", "Cents", True), (", array_like=True", "Cents", False), ("", "dict[str, int]", False)],
+)
+def test_only_a_name_in_the_json_tells_two_versions_of_an_inner_class_apart(plan, options, kind, is_ok):
+    classes = "".join(
+        f"class {one}(Struct, frozen=True{options}):\n    {one.lower()}: int\n" for one in ("Euros", "Cents")
+    )
+    inner, older = (
+        ("@message(", classes + "@message("),
+        ("# older", ORDER_V1.replace("qty: int", "qty: Euros")),
+    )
+    edits = [inner, ("qty: int", f"qty: {kind}"), NEW_ORDER[0], older]
+    assert plan(edits, deployed=[inner, ("qty: int", "qty: Euros")])["ok"] is is_ok
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_ok"),
+    [
+        ("qty: int\n    unit: str", "qty: int\n    unit: str = 'lot'", False),
+        ("lots: int = 0", "lots: int = 0\n    qty: int = 1", False),
+        ("lots: int = 0", "lots: int = 0\n    note: str = ''", True),
+    ],
+)
+def test_a_deployed_version_must_not_grow_to_fit_the_requests_of_an_older_one(plan, before, after, is_ok):
+    found = plan([("qty: int", after), *NEW_ORDER], deployed=[("qty: int", before), *NEW_ORDER])
+    assert found["ok"] is is_ok, found
+
+
+@pytest.mark.parametrize(("path", "is_ok"), [("{book}/{side}", True), ("{side}/{book}", False)])
+def test_two_parameters_of_a_path_keep_their_places(plan, path, is_ok):
+    side = ("book: str", "book: str\n    side: str")
+    assert plan([side, ("{book}", path)], deployed=[side, ("{book}", "{book}/{side}")])["ok"] is is_ok
 
 
 def test_a_route_keeps_the_older_versions_that_it_has_served(plan):

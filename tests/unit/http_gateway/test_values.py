@@ -114,6 +114,8 @@ def test_a_body_may_have_a_byte_order_mark_and_whole_numbers_with_a_point():
         pytest.param(b'{"orderId": 1, "orderId": 700}', id="field twice"),
         pytest.param(b'{"orderId": 1, "order\\u0049d": 1}', id="twice in another spelling"),
         pytest.param(b'{"extra": [{"a": 1, "a": 2}]}', id="twice within"),
+        pytest.param(rb'{"orderId": "\ud83d"}', id="half a character"),
+        pytest.param(b'{"orderId": -' + b"9" * 4300 + b"}", id="long negative number"),
         pytest.param('{"orderId": 1}'.encode("utf-16"), id="UTF-16"),
         pytest.param('{"name": "é"}'.encode("latin-1"), id="Latin-1"),
         pytest.param("{“name”: 1}".encode(), id="typographic quotes"),

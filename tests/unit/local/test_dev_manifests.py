@@ -32,8 +32,11 @@ def test_only_a_gateway_without_an_issuer_trusts_the_tokens_of_its_developer(tmp
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "another"))
     foreign = sequencer("token", "ann").stdout.strip()
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "own"))
-    cluster, _, gateway = yaml.safe_load_all(sequencer("manifests", "--dev", "--image", "ledger:1").stdout)
+    cluster, service, gateway = yaml.safe_load_all(
+        sequencer("manifests", "--dev", "--image", "ledger:1").stdout
+    )
     assert cluster["metadata"]["name"] == gateway["spec"]["clusterRef"] == "dev"
+    assert {one["spec"]["resources"]["cpu"] for one in (cluster, service, gateway)} == {"150m"}
     variables = {one["name"]: one["value"] for one in gateway["spec"]["env"]}
     token = sequencer("token", "bob:staff,audit").stdout.strip()
     assert caller_of(token, variables)[:2] == ("bob", ("staff", "audit"))

@@ -336,24 +336,53 @@ def test_a_source_may_publish_what_its_method_returns(printed):
                 *(
                     "postgresql://me@corp:MARKED@db/x",
                     "postgresql://me:a/MARKED@db/x",
+                    "postgresql://me:12/MARKED@db/x",
                     "https://MARKED@git/x",
                 ),
                 *(
                     f"https://h/x?a=1&{name}=MARKED"
                     for name in ("access_token", "api_key", "client_secret", "sig")
                 ),
-                "Authorization: Bearer MARKED",
+                *(
+                    "Authorization: Bearer MARKED",
+                    "Bearer MARKED0123456789",
+                    "postgresql://me:MARKED${END}@db/x",
+                ),
+                *(
+                    "sk_live_MARKED0123",
+                    "eyJhbGciOiJub25lIn0.eyJMARKED.x",
+                    "-----BEGIN PRIVATE KEY----- MARKED",
+                ),
             )
         ),
         *(
             f'config = {{database = "${{URL}}", {line}}}'
-            for line in ("password = 7731", 'api_keys = ["MARKED"]')
+            for line in (
+                *(
+                    "password = 7731",
+                    'api_keys = ["MARKED"]',
+                    'tokens.ann = "MARKED"',
+                    'tokens.MARKED = "ann"',
+                ),
+                *('password = "MARKED${END}"', 'signing_key = "MARKED"', 'passwords.ann = "7731"'),
+                """client = {"sasl.jaas.config" = 'Plain required password="MARKED";'}""",
+            )
         ),
         *(
             f'config.database = "${{URL}}"\nenv = [{{name = "{name}", value = "MARKED"}}]'
-            for name in ("SEQUENCER_STORE_KEY", "AZURE_STORAGE_ACCOUNT_KEY", "DB_PASS")
+            for name in ("SEQUENCER_STORE_KEY", "AZURE_STORAGE_ACCOUNT_KEY", "DB_PASS", "SHOP_KEY")
         ),
         'config.database = "${URL}"\nargs = ["--store=s3://key:MARKED@bucket"]',
+        'config.database = "${URL}"\nargs = ["--password", "MARKED"]',
+        'config.database = "${URL}"\nenv = [{name = "DB_PASSWORD", value = "${WORD:-MARKED}"}]',
+        'config.database = "${USED:+postgresql://report:MARKED@db/bank}"',
+        'config = {database = "${URL}", headers = [{name = "X-Api-Key", value = "MARKED"}]}',
+        'config = {database = "${URL}", headers.Cookie = "MARKED"}',
+        """config = {database = "${URL}", other = '{"password":"MARKED"}'}""",
+        *(
+            f'config = {{database = "${{URL}}", other = "{text}"}}'
+            for text in ("X-Auth-Token: MARKED", "https://h/x?key=MARKED", "u:MARKED@tcp(db:3306)/x")
+        ),
     ],
 )
 def test_a_secret_is_refused(printed, lines):
@@ -364,7 +393,15 @@ def test_a_secret_is_refused(printed, lines):
 
 @pytest.mark.parametrize(
     "text",
-    ["https://host:8443/users/@ann", "postgresql://ann@db/bank", "bypass=1", "select 1 where token = $1"],
+    [
+        *(
+            "https://host:8443/users/@ann",
+            "postgresql://ann@db/bank",
+            "bypass=1",
+            "select 1 where token = $1",
+        ),
+        *("Bearer $(TOKEN)", "postgresql://ann:$(WORD)@db/bank", "basic plan", "password='$(WORD)'"),
+    ],
 )
 def test_a_text_that_only_resembles_a_secret_passes(printed, text):
     add(
@@ -374,8 +411,12 @@ def test_a_text_that_only_resembles_a_secret_passes(printed, text):
     assert specs(printed().out)["other"]["env"][0]["value"] == text
 
 
-def test_a_secret_in_a_comment_or_in_the_table_of_the_cluster_is_refused(printed):
-    Path("other.toml").write_text('database = "${URL}"\n# password = "MARKED"\n')
+@pytest.mark.parametrize(
+    "line",
+    ['# password = "MARKED"', "# token: MARKED", 'database = "${URL}#a"  # postgresql://u:MARKED@db/x'],
+)
+def test_a_secret_in_a_comment_or_in_the_table_of_the_cluster_is_refused(printed, line):
+    Path("other.toml").write_text(f"# The report\n{line}\n")
     add("readers.other", 'entrypoint = "more:Rows"\nconfig = "other.toml"')
     out, err = printed(code=ExitCode.CONFIGURATION)
     assert "line 2" in err and "MARKED" not in out + err
@@ -390,7 +431,7 @@ def test_a_variable_may_stand_for_a_secret_but_loses_its_default(printed):
     add("readers.feed", f'entrypoint = "more:Source"\nconfig = {config}')
     add(
         "readers.rows",
-        'entrypoint = "more:Rows"\nconfig.database = "postgresql://${WHO:?a user}:${PW}@db/bank"',
+        'entrypoint = "more:Rows"\nconfig.database = "postgresql://${WHO:?a user}:${DB_PASSWORD:-MARKED}@db/bank"',
     )
     out, err = printed()
     assert '"${WORD}"' in specs(out)["feed"]["config"] and "MARKED" not in out

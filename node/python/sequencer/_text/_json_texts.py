@@ -54,7 +54,9 @@ def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 
 def _refuse_constant(name: str) -> NoReturn:
-    raise JsonError(f'{name} is not a number in JSON. Write a finite number, or "{name}" for a float.')
+    raise JsonError(
+        f'{name} is not a number in JSON. Write a finite number, or "{name}" if its field admits that.'
+    )
 
 
 def _explain(error: json.JSONDecodeError) -> str:

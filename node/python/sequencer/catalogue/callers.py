@@ -3,7 +3,8 @@
 Invariant: if nothing is found, each deployed route remains with its statuses and events. It takes each request that it
 takes today, and callers find in each answer or event all that they find today.
 
-No check can see that a value has got another meaning. So a new version of a request must differ in its names.
+No check can see that a value has got another meaning. So no request of an old version may fit a new one: it would
+skip its upcaster.
 """
 
 from collections.abc import Iterator
@@ -40,7 +41,7 @@ def _breaks(part: Part, before: Part) -> Iterator[Break]:
                 )
         elif first.version:
             for schema, old in olds:
-                yield from _requests(route, schema, old, news, {one.version for _, one in olds})
+                yield from _requests(route, schema, old, news, [one for _, one in olds])
         else:
             for its, new in news:
                 yield from _answers(route, its, new, olds)
@@ -62,7 +63,7 @@ def _by_route(part: Part) -> dict[str, list[tuple[int, Served]]]:
 
 
 def _requests(
-    route: str, schema: int, old: Served, news: list[tuple[int, Served]], known: set[int]
+    route: str, schema: int, old: Served, news: list[tuple[int, Served]], known: list[Served]
 ) -> Iterator[Break]:
     news = sorted(news, key=lambda one: (one[1].version != old.version, -one[1].version))
     if all(differences(old.form, new.form) for _, new in news):
@@ -79,34 +80,36 @@ def _requests(
         if (
             its == schema
             and new.version > old.version
-            and new.version not in known
-            and _is_alike(old.form, new.form)
+            and all((one.version, one.form) != (new.version, new.form) for one in known)
+            and _is_alike(old.form, new.form, (old.form.name, new.form.name))
         ):
             yield Break(
                 schema,
                 "",
-                f"`{route}` would take a request of version {old.version} for version {new.version}, which has the "
-                "same names, and so would not upcast it",
-                "If a value gets another meaning, rename its field, or give the new version another path.",
+                f"`{route}` would not upcast a request of version {old.version} whose names also fit version "
+                f"{new.version}",
+                "If a value gets another meaning or default, rename a required field outside of lists and dicts, or "
+                "give the new version another path.",
             )
 
 
-def _is_alike(old: Form, new: Form) -> bool:
-    """Return whether no name at any depth shows that a request has the old form."""
-    before, now = (_names(one, one.name, "", ()) for one in (old, new))
-    return before <= now and all(one.name in before for one in new.root.fields if not one.is_optional)
+def _is_alike(old: Form, new: Form, *records: tuple[str, str]) -> bool:
+    """Return whether a request can fit both forms. Only a required name that the other form lacks rules that out.
 
-
-def _names(form: Form, record: str, path: str, seen: tuple[str, ...]) -> set[str]:
-    found: set[str] = set()
-    for field in () if record in seen else form.records[record].fields:
-        found.add(path + field.name)
-        shapes = [field.shape]
-        for shape in shapes:
-            shapes += shape.of
-            if shape.kind == "record":
-                found |= _names(form, shape.name, f"{path}{field.name}.", (*seen, record))
-    return found
+    Args:
+        records: The pairs of records on the way to the one that is compared, which is the last.
+    """
+    before, now = old.records[records[-1][0]], new.records[records[-1][1]]
+    if before.is_array or now.is_array or records[-1] in records[:-1]:
+        return True
+    olds, news = ({one.name: one for one in it.fields} for it in (before, now))
+    for name in {one.name for one in (*before.fields, *now.fields) if not one.is_optional}:
+        if name not in olds or name not in news:
+            return False
+        one, other = olds[name].shape, news[name].shape
+        if one.kind == other.kind == "record" and not _is_alike(old, new, *records, (one.name, other.name)):
+            return False
+    return True
 
 
 def _answers(route: str, schema: int, new: Served, olds: list[tuple[int, Served]]) -> Iterator[Break]:

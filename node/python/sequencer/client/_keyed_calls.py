@@ -64,9 +64,16 @@ _route_of = lru_cache(maxsize=1024)(_ReplyRoute)
 
 
 async def await_reply(
-    session: Session, service: int | str, message: msgspec.Struct, timeout_s: float | None
+    session: Session,
+    service: int | str,
+    message: msgspec.Struct,
+    timeout_s: float | None,
+    on_late: Callable[[], None] = lambda: None,
 ) -> tuple[Reply, Position]:
     """Publish a request, and return its reply and its position. After the timeout, the reply may say `in_progress`.
+
+    Args:
+        on_late: Called if the service has reached the request, and a later handler will answer it.
 
     Raises:
         As `Session.call`.
@@ -80,6 +87,7 @@ async def await_reply(
     found = await session._exchange(route, payload, None, timeout_s, caller)
     reply, position = cast("tuple[Reply, Position]", found)
     if reply.state == "in_progress" and session._late_replies is not None:
+        on_late()
         state.calls.partners[route] = partners = session._late_replies.partners(route.service_id)
         state.count_unanswered(partners, caller, position)
         try:
@@ -95,8 +103,11 @@ async def await_reply(
 
 async def publish_unless_behind(
     session: Session, service: int | str, message: msgspec.Struct, caller: str, timeout_s: float
-) -> Position:
-    """Publish a command whose answer nobody waits for, and return its position. It is shed like such a call.
+) -> tuple[Position, Callable[[], bool]]:
+    """Publish a command whose answer nobody waits for. It is shed like such a call.
+
+    Returns:
+        Its position, and a function that says whether the service has reached it.
 
     Raises:
         As `Session.call`.
@@ -104,7 +115,7 @@ async def publish_unless_behind(
     route, state = _route_of(service, type(message)), session._standing
     state.calls.shed(route, caller, timeout_s)
     state.count_unanswered(route.names, caller, position := await session.publish(message))
-    return position
+    return position, lambda: -position not in state.calls.backlogs.get(route.service_id, ())
 
 
 async def call_once(

@@ -108,6 +108,9 @@ class Backlog:
         self._capacity = self._overloaded_s = 0.0
         """The rate of the last overload that has ended, while it is remembered; and the last sign of an overload."""
 
+    def __contains__(self, number: int) -> bool:
+        return number in self._messages
+
     @property
     def may_shed(self) -> bool:
         """Whether the service has been behind for so long that its rate is known."""
@@ -178,7 +181,8 @@ class Backlog:
         pace, count = self._pace, len(self._messages)
         own = self._callers[caller]
         if pace is not None and pace.rate and self._waited_s >= _LATE_SHARE * timeout_s:
-            own *= not pace.is_catching_up
+            if pace.is_catching_up:
+                own = 0
             wait_s = min(count / pace.rate, self._waited_s * (1 + (count / _TRUSTED) ** 2))
         elif self._capacity:
             wait_s = count / self._capacity

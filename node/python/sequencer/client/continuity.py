@@ -24,6 +24,7 @@ from sequencer.client.refusals import (
     CLUSTER_GONE,
     ConnectionErrors,
     NotStoredError,
+    UnreadStoreError,
     ended_error,
     no_frame_at,
 )
@@ -196,15 +197,26 @@ class ContinuousSubscription:
 
         Raises:
             NotStoredError: The stores have only a later part of the missing log.
+            UnreadStoreError: A store cannot be read, or looks wiped.
             SequencerError: As for `bridge`; in all other cases, `end`.
         """
         if not isinstance(end, SubscriptionEndedError) or end.reason != "trimmed":
             raise end
         if self.bridge(end.position):
             return
-        first = None if self._stores is None else self._stores().first(end.position)
-        if first is None or self.position is None or first <= self.position:
+        if self._stores is None or self.position is None:
             raise end
+        text = f"The nodes have trimmed the log at position {self.position}, and a store cannot be read, or is empty."
+        unread = UnreadStoreError(text, reason="trimmed", position=end.position)
+        try:
+            stores = self._stores()
+            is_wiped = (first := stores.first(end.position)) is None and stores.looks_wiped()
+        except SequencerError as error:
+            raise unread from error
+        if first is None:
+            raise unread if is_wiped else end
+        if first <= self.position:
+            raise unread
         raise NotStoredError(
             f"The log cannot be read from position {self.position} on (trimmed): the stores and the nodes have it "
             f"without a gap only from {first} on.",

@@ -28,13 +28,16 @@ _FULL_S: Final = 0.1
 class Candidate:
     """The code of a reader or gateway on its way to the role of its group.
 
+    Args:
+        may_force: Whether to offer a start despite a conflict. Without a role to wait for, the code would only fail.
+
     Attributes:
         part: Its declaration.
         catalogue: The catalogue of the last check; None if the cluster has not answered that one.
     """
 
-    def __init__(self, client: Client, part: Part, *, build: int, group: int) -> None:
-        self._client, self._build, self._group = client, build, group
+    def __init__(self, client: Client, part: Part, *, build: int, group: int, may_force: bool = True) -> None:
+        self._client, self._build, self._group, self._may_force = client, build, group, may_force
         self.part = part
         self.catalogue: Catalogue | None = None
 
@@ -65,7 +68,9 @@ class Candidate:
         found = [one for one in conflicts(part, catalogue) if one.is_switching or not one.is_assumed]
         if not found:
             return ""
-        steps = *found[0].steps, Step("To let it start nevertheless", "schema forget", (part.name,))
+        steps = found[0].steps
+        if self._may_force:
+            steps = *steps, Step("To let it start nevertheless", "schema forget", (part.name,))
         return (
             f"This code of {part} may not take the role yet, because {found[0].text}. {as_sentences(steps)}"
         )

@@ -40,6 +40,10 @@ class NotStoredError(SubscriptionEndedError):
     """The log is trimmed, and the stores have only a later part of it, which begins at `position`."""
 
 
+class UnreadStoreError(SubscriptionEndedError):
+    """The log is trimmed, and a store that may have it cannot be read now."""
+
+
 class PartialLogError(NotAuthorizedError):
     """The permission `read` hides a frame from a reader that needs the whole log."""
 

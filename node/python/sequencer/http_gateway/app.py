@@ -199,13 +199,14 @@ class Gateway:
             if inputs.has_body:
                 if (body := exchange.body) is None or len(body) > limits.body_bytes:
                     body = await exchange.read(limits.body_bytes, limits.timeout_s)
+                if not body and inputs.takes_fields:
+                    raise invalid("The body is empty. For the defaults of all fields, send `{}`.")
                 given = read_json(body, limits.depth)
             if exchange.query_string:
                 if inputs.has_body or (query := exchange.query()).keys() & in_url.keys():
                     raise invalid("The query string has a field that belongs in the path or in the body.")
                 in_url = {**query, **in_url}
-            # It must not depend on the class of the message, which a release may change between two attempts.
-            digest = sha256(_SORTED((route.method, exchange.path, given))).hexdigest()[:32] if key else ""
+            digest = _digest(route, exchange, given, caller, inputs) if key else ""
             message = inputs.make(
                 given, in_url, Request(key, caller.name, caller.roles, digest), caller.accounts
             )
@@ -279,6 +280,19 @@ def _key_of(exchange: Exchange) -> str:
             "Send the header Idempotency-Key, with 1 to 128 letters, digits and _.:- such as a UUID."
         )
     return found[2].decode()
+
+
+def _digest(
+    route: Route, exchange: Exchange, given: dict[str, object], caller: Caller, inputs: Inputs
+) -> str:
+    """Tell a repeat from another request. The class of the message has no part, since a release may change it."""
+    parts: list[object] = [route.method, exchange.path, given]
+    if b"%" in (raw := exchange.raw_path) and exchange.path.count("/") != raw.count(b"/"):
+        # A parameter has a slash, so the decoded path does not show where it ends.
+        parts.append([unquote_to_bytes(one) for one in raw.split(b"/")])
+    if len(caller.accounts) == 1 and caller.accounts[0] != caller.name and inputs.implies_owner(given):
+        parts.append(caller.accounts[0])
+    return sha256(_SORTED(parts)).hexdigest()[:32]
 
 
 def _is_loopback(host: bytes) -> bool:

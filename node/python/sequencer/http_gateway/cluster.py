@@ -11,7 +11,7 @@ import itertools
 import logging
 import secrets
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 from msgspec import Struct
@@ -28,8 +28,10 @@ from sequencer.client._replaced import wait_while_replaced
 from sequencer.client.declaring import Candidate
 from sequencer.client.messages import encode_message
 from sequencer.errors import RejectedError, RetryableError, SequencerError, SkippedError, TooLargeError
+from sequencer.http_gateway.bursts import Bursts
 from sequencer.http_gateway.queries import Queries
 from sequencer.http_gateway.refusals import KeyReused, Refusal, invalid
+from sequencer.state_machine.messages import schema_of
 from sequencer.state_machine.notices import Content
 from sequencer.types import Position
 
@@ -38,8 +40,9 @@ _LOOK_EVERY_S: Final = 1.0
 _START_EVERY_S: Final = 0.25
 _QUIET_LOOKS: Final = 60
 """A service that starts together with the gateway has registered its commands by then."""
-_DECLARE_EVERY_S: Final = 60.0
-"""After an abandoned rollout, the catalogue names the code that still runs within this time."""
+_CHECK_LOOKS: Final = 10
+_DECLARE_LOOKS: Final = 60
+"""After an abandoned rollout, the catalogue names the code that still runs within so many looks."""
 _DECLARING_S: Final = 20.0
 _LOG_EVERY_S: Final = 10.0
 _INACTIVE: Final = "This site is not active. Repeat the request unchanged, later or at the active site."
@@ -61,8 +64,11 @@ class Cluster:
 
     def __init__(self, client: Client, part: Part, timeout_s: float) -> None:
         self.client, self._name, self._timeout_s = client, part.name, timeout_s
+        self._bursts = Bursts(timeout_s)
         self._group = reader_group(part.name)
-        self._candidate = Candidate(client, part, build=declaration_digest(part), group=self._group)
+        self._candidate = Candidate(
+            client, part, build=declaration_digest(part), group=self._group, may_force=False
+        )
         self._session: Session | None = None
         self._opening = asyncio.Lock()
         self._queries: defaultdict[str, Queries] = defaultdict(lambda: Queries(timeout_s))
@@ -76,8 +82,8 @@ class Cluster:
         """Why the gateway is not ready; empty if it is."""
         return self._waits_for or ("The cluster is fenced, or was replaced." if self.is_shut else "")
 
-    async def begin(self, commands: Mapping[int, str]) -> None:
-        """Return once this code may serve, and clients may send its commands, which are names by schema id."""
+    async def begin(self, commands: Collection[type[Struct]]) -> None:
+        """Return once this code may serve, and clients may send its commands."""
 
         async def tell(trouble: str) -> None:
             self._waits_for, self.has_conflict = trouble, bool(trouble)
@@ -96,33 +102,44 @@ class Cluster:
             await asyncio.sleep(_START_EVERY_S)
         await tell("")
 
-    def _unregistered(self, commands: Mapping[int, str]) -> str:
+    def _unregistered(self, commands: Collection[type[Struct]]) -> str:
         catalogue = self._candidate.catalogue
         if catalogue is None or not catalogue.cluster_version:
             return ""
-        for schema, name in commands.items():
+        for command in commands:
+            name, own = command.__qualname__, schema_of(command, "")
+            schema = own.schema_id
             if (owner := catalogue.owners.get(schema)) is None or owner.service is not None:
                 return (
                     f"The gateway is not ready, because clients may not send {name}. Start the service that handles "
                     f"it, with {schema} in its clientSchemas."
                 )
+            if owner.version < own.version:
+                return (
+                    f"The gateway is not ready, because clients may not send version {own.version} of {name}. "
+                    "Promote the version of the service that reads it."
+                )
         return ""
 
-    async def keep(self) -> None:
-        """Watch the cluster for ever.
+    async def keep(self, commands: Collection[type[Struct]]) -> None:
+        """Watch the cluster for ever. After a rollback, clients may no longer send the gateway's commands.
 
         Raises:
             RejectedError: It refuses this process, for example because it is another cluster after a restore.
         """
-        while True:
-            for _ in range(round(_DECLARE_EVERY_S / _LOOK_EVERY_S)):
-                await asyncio.sleep(_LOOK_EVERY_S)
-                await self.facts()
-                if self._session is not None:
-                    # This process does not read the log, so any look may follow a switch.
-                    self._session._watch_classes(has_changed=True)
-            if not await self._candidate.trouble():
-                await self._declare()
+        for look in itertools.count(1):
+            await asyncio.sleep(_LOOK_EVERY_S)
+            await self.facts()
+            if self._session is not None:
+                # This process does not read the log, so any look may follow a switch.
+                self._session._watch_classes(has_changed=True)
+            if not look % _CHECK_LOOKS:
+                trouble = await self._candidate.trouble()
+                if self._candidate.catalogue is not None:
+                    self._waits_for = self._unregistered(commands)
+                    self.has_conflict = bool(self._waits_for)
+                if not (trouble or look % _DECLARE_LOOKS):
+                    await self._declare()
 
     async def close(self) -> None:
         """Close the session, whose name no other process will use."""
@@ -177,8 +194,18 @@ class Cluster:
         if self.is_off:
             raise Refusal("inactive", _INACTIVE)
         now = asyncio.get_running_loop().time
-        until_s = now() + self._timeout_s
+        until_s, bursts, has_entered = now() + self._timeout_s, self._bursts, False
+
+        def leave(*, is_reached: bool = True) -> None:
+            nonlocal has_entered
+            if has_entered:
+                has_entered = False
+                bursts.leave(caller, is_reached=is_reached)
+
         try:
+            if not bursts.enter(caller):
+                await bursts.wait(caller, until_s)
+            has_entered = True
             while True:
                 if (session := self._session) is None or session.end is not None:
                     session = await self._open_session(until_s - now())
@@ -186,13 +213,17 @@ class Cluster:
                 with contextlib.suppress(SkippedError):
                     if has_key:
                         reply, position = await await_reply(
-                            session, service, message, max(until_s - now(), 0.001)
+                            session, service, message, max(until_s - now(), 0.001), leave
                         )
+                        leave()
                         break
                     async with asyncio.timeout_at(until_s):
-                        return None, await publish_unless_behind(
+                        position, is_reached = await publish_unless_behind(
                             session, service, message, caller, self._timeout_s
                         )
+                    has_entered = False
+                    bursts.leave_when(caller, is_reached, until_s)
+                    return None, position
                 if now() >= until_s:
                     raise TimeoutError
         except (SequencerError, TimeoutError) as error:
@@ -202,6 +233,8 @@ class Cluster:
                     error, "overloaded", f"The service is behind. {advice}, later."
                 ) from error
             raise self._refusal(error, "unknown_result", f"The result is unknown. {advice}.") from error
+        finally:
+            leave(is_reached=False)
         if reply.answer is None:
             if reply.state == "key_reused":
                 raise KeyReused(reply.first, position)

@@ -24,7 +24,8 @@ from typing import Final
 
 from sequencer.client import Batch
 from sequencer.client._facts import Descent, ReaderFacts
-from sequencer.errors import RetryableError, SubscriptionEndedError, UndecodableError
+from sequencer.client.refusals import UnreadStoreError
+from sequencer.errors import SequencerError, SubscriptionEndedError, UndecodableError
 from sequencer.http_gateway.cluster import Cluster
 from sequencer.http_gateway.event_index import SPAN_BYTES, EventIndex, Key, Page
 from sequencer.http_gateway.refusals import Refusal
@@ -115,7 +116,7 @@ class Events:
         self._loading: set[Page] = set()
         self._is_needed, self._is_following, self._is_past_needed = (asyncio.Event() for _ in range(3))
         self._turns, self._asking = asyncio.Semaphore(_STREAMS_IN_TURN), asyncio.Lock()
-        self._steps = 0
+        self._steps, self._has_warned = 0, False
         self._undecodable: set[int] = set()
         self.is_ready = not routes
         cluster.on_shut = self.end_all
@@ -391,11 +392,14 @@ class Events:
                 async with asyncio.timeout(_BATCH_S):
                     batch = await anext(batches)
                 await self._add(page, batch)
-        except TimeoutError, RetryableError, StopAsyncIteration:
-            failed = range(page.end, page.end + SPAN_BYTES)
         except SubscriptionEndedError as error:
             failed = range(page.end, max(page.end + 1, error.position if error.reason == "trimmed" else 0))
-            is_lost = True
+            is_lost = not isinstance(error, UnreadStoreError)
+            if error.reason == "trimmed" and not self._has_warned:
+                self._has_warned = True
+                _LOG.warning("a stream cannot resume; check --store", extra={"facts": {"why": str(error)}})
+        except TimeoutError, SequencerError, StopAsyncIteration:
+            failed = range(page.end, page.end + SPAN_BYTES)
         if page.end > page.first:
             index.add(page)
         for stream in [one for one in self._waiting if one.position >= page.first]:

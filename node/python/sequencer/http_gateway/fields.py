@@ -61,6 +61,7 @@ class Fields:
         in_path: The fields that are parameters of the path.
         others: Those of the body, or without one, of the query string.
         given: A class with both.
+        owner_key: Name of the owner's field in JSON; empty without one.
 
     Raises:
         UnfitError: A parameter or the owner is no fitting field, or a caller could write a `Request`.
@@ -81,6 +82,7 @@ class Fields:
             raise UnfitError(f"{name} has no field `{owner}` of the type str, which could get the caller")
         fields = msgspec.structs.fields(message)
         self._owner_field = next((one for one in fields if one.name == owner), None)
+        self.owner_key = self._owner_field.encode_name if self._owner_field else ""
         given = [
             replace(one, default=UNSET, default_factory=msgspec.NODEFAULT) if one.name == owner else one
             for one in fields

@@ -15,7 +15,12 @@ def request_form(version: Version) -> Form:
     for name, record in form.records.items():
         names = places if name == form.name else {}
         fields = (
-            replace(one, name=names.get(one.name, one.name), may_be_absent=one.is_optional, attribute="")
+            replace(
+                one,
+                name=names.get(one.name, one.name),
+                may_be_absent=one.is_optional,
+                attribute=one.name if one.name in names else "",
+            )
             for one in record.fields
         )
         records[name] = replace(record, fields=tuple(fields), is_closed=True)

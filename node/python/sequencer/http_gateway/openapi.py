@@ -177,7 +177,7 @@ def _operation(route: Route, schemas: _Schemas) -> dict[str, Any]:
             ]
         elif inputs.others:
             body = {"application/json": {"schema": schemas.of_fields(inputs.others)}}
-            found["requestBody"] = {"required": any(one.required for one in inputs.others), "content": body}
+            found["requestBody"] = {"required": route.inputs.takes_fields, "content": body}
         for status in route.answers.values():
             classes = [one for one, its in route.answers.items() if its == status]
             responses[status] = {

@@ -100,8 +100,8 @@ class HttpProcess:
 
         async def serve() -> None:
             nonlocal server
-            await cluster.begin(commands_of(self._routes))
-            helpers.extend(map(group.create_task, (cluster.keep(), gateway.streams.run())))
+            await cluster.begin(commands := commands_of(self._routes))
+            helpers.extend(map(group.create_task, (cluster.keep(commands), gateway.streams.run())))
             while not (tokens.is_ready and gateway.streams.is_ready):  # noqa: ASYNC110  # only at the start
                 await asyncio.sleep(0.02)
             collect_rarely()

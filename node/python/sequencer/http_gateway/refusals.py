@@ -43,7 +43,7 @@ class Refusal(Exception):  # an outcome, not an error
 
     Attributes:
         members: Further members of the problem.
-        position: That of the command, if it is in the log.
+        position: Position of the request's command, if it has entered the log.
     """
 
     def __init__(self, code: str, detail: str, *, wait_s: int = 1, position: int | None = None) -> None:

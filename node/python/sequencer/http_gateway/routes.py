@@ -121,10 +121,9 @@ def _with_json(entry: Entry, routes: Sequence[Route]) -> Entry:
     return replace(entry, form=replace(entry.form, served=tuple(shared.values())))
 
 
-def commands_of(routes: Sequence[Route]) -> dict[int, str]:
-    """Return the names of the commands, by schema id."""
-    classes = (one.inputs.message for one in routes if one.inputs and one.kind == "command")
-    return {schema_of(one, "").schema_id: one.__qualname__ for one in classes}
+def commands_of(routes: Sequence[Route]) -> list[type[Struct]]:
+    """Return the classes that the gateway sends as commands."""
+    return [one.inputs.message for one in routes if one.inputs and one.kind == "command"]
 
 
 def _check_consent(halting: Sequence[str], consent: Sequence[str]) -> None:

@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from sequencer._system._memory_limit import memory_limit_bytes
 from sequencer.http_gateway.cluster import Cluster
 from sequencer.http_gateway.events import Events
 from sequencer.http_gateway.figures import Figures
@@ -22,7 +23,6 @@ from sequencer.http_gateway.routes import Route
 from sequencer.http_gateway.server import Exchange
 from sequencer.http_gateway.settings import HttpSettings
 from sequencer.http_gateway.tokens import Caller
-from sequencer.service._process_figures import ProcessFigures
 
 _LOG = logging.getLogger(__name__)
 STREAMS_MAX: Final = 10_000
@@ -69,7 +69,7 @@ class Streams:
         self._open: Counter[str] = Counter()
         self._is_draining = self._has_warned = False
         self._room = {
-            "memory_bytes": ProcessFigures().memory_limit_bytes,
+            "memory_bytes": memory_limit_bytes(),
             "files": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         }
         self._budget_bytes, self._used_bytes = streams_max(**self._room) * STREAM_BYTES, 0

@@ -29,6 +29,9 @@ _DECODE: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 _ENCODE: Final = msgspec.json.Encoder().encode
 _DIGITS_AS_ZEROS: Final = bytes.maketrans(b"123456789", b"0" * 9)
 _LONG_NUMBER: Final = b"0" * len(str(SAFE_INTEGER_MAX))
+_HALF_PAIR: Final = (
+    r"The body has half of a character, such as \ud83d. Do not cut a text within a surrogate pair."
+)
 
 
 class Version(NamedTuple):
@@ -100,6 +103,19 @@ class Inputs:
                 guessed = [one for one in attributes.values() if former[one] != one]
                 kept = {former[one]: one for one in (owner, *guessed) if one}
                 self.versions.append(Version(number, fields, upcast, in_path, kept))
+
+    @property
+    def takes_fields(self) -> bool:
+        """Whether a caller can write a field outside of the path, other than the owner."""
+        return any(
+            it.encode_name != one.fields.owner_key for one in self.versions for it in one.fields.others
+        )
+
+    def implies_owner(self, given: Collection[str]) -> bool:
+        """Return whether only the token names the owner of a request, whose body has these fields."""
+        keys = [one.fields.owner_key for one in self.versions]
+        is_in_path = any(one.encode_name == keys[0] for one in self.fields.in_path)
+        return bool(keys[0]) and not is_in_path and not any(one in given for one in keys)
 
     def make(
         self,
@@ -175,16 +191,20 @@ def read_json(body: bytes, depth_max: int) -> dict[str, Any]:
     try:
         try:
             found = _DECODE(body.removeprefix(codecs.BOM_UTF8)) if body else {}
-        except ValueError, RecursionError:
-            # Its errors say more.
+        except (ValueError, RecursionError) as error:
+            # Its errors say more. The only malformed text that it takes is half of a surrogate pair.
             parse_json(body, depth_max)
-            raise
+            if isinstance(error, msgspec.ValidationError):
+                raise
+            raise invalid(_HALF_PAIR) from error
         if type(found) is not dict:
             raise invalid("The body must be a JSON object.")
         # `msgspec` keeps the last of two equal fields. A body with one colon for each field has no such pair.
         if body.count(b":") != len(found) or body.count(b"[") + 2 > depth_max:
             parse_json(body, depth_max)
-    except (ValueError, ArithmeticError) as error:
+    except ArithmeticError as error:
+        raise invalid("The body has a number whose exponent is too large.") from error
+    except ValueError as error:
         raise invalid(f"The body is refused: {str(error).rstrip('.')}.") from error
     return found
 

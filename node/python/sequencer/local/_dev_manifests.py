@@ -1,5 +1,6 @@
 """The defaults of `sequencer manifests --dev`, with which a project runs on any Kubernetes of a developer."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -11,6 +12,8 @@ from sequencer.http_gateway.settings import DEV_KEYS_VARIABLE
 _CLUSTER: Final = {"backup": False, "replicas": 1, "network": {"mode": "Pod"}}
 _SERVICE: Final = {"replicas": 1, "canary": {"minMessages": 0, "minSeconds": 5}}
 _HTTP: Final = {"replicas": 1, "resources": {"memory": "512Mi"}}
+_CPU: Final = "150m"
+"""The one node of kind on two cores has room for six such pods: a member, a service, its gateway, and a release."""
 
 
 def with_dev_defaults(project: Project) -> Project:
@@ -26,12 +29,20 @@ def with_dev_defaults(project: Project) -> Project:
         raise ConfigError(f"{text} Leave out --dev.", path="dev")
     return replace(
         project,
-        cluster=_CLUSTER | dict(project.cluster or {}),
-        services=tuple(replace(one, table=_SERVICE | dict(one.table)) for one in project.services),
+        cluster=_small(_CLUSTER | dict(project.cluster or {})),
+        services=tuple(replace(one, table=_small(_SERVICE | dict(one.table))) for one in project.services),
+        gateways=tuple(replace(one, table=_small(one.table)) for one in project.gateways),
+        readers=tuple(replace(one, table=_small(one.table)) for one in project.readers),
         http=tuple(map(_with_issuer, project.http)),
     )
 
 
 def _with_issuer(entry: HttpEntry) -> HttpEntry:
     env = [*entry.read("env", list[dict[str, Any]], []), {"name": DEV_KEYS_VARIABLE, "value": dev_keys()}]
-    return replace(entry, table=_HTTP | dict(entry.table) | {"env": env})
+    return replace(entry, table=_small(_HTTP | dict(entry.table) | {"env": env}))
+
+
+def _small(table: Mapping[str, Any]) -> dict[str, Any]:
+    own = table.get("resources", {})
+    # The check of the resource names any other type.
+    return {**table, "resources": {"cpu": _CPU} | own if isinstance(own, dict) else own}

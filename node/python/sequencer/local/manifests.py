@@ -47,7 +47,7 @@ from sequencer.http_gateway.tokens import check_key_source
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._dev_manifests import with_dev_defaults
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
-from sequencer.local._manifest_secrets import refuse_secrets, refuse_secrets_in, without_default_secrets
+from sequencer.local._manifest_secrets import refuse_secrets, without_default_secrets
 from sequencer.local._manifest_sizes import cluster_sizes, note_cluster_needs, service_sizes
 from sequencer.local._resource_check import check_resource, with_quantities
 from sequencer.local._toml_text import toml_text
@@ -145,8 +145,6 @@ def project_manifests(
         if entry not in project.gateways and len(project.services) + len(project.readers) > 1:
             derived["startsWith"] = entry.table.get("startsWith", together)
         resources.append(_service(entry, spec, derived, secrets, entry.table.keys()))
-    for listed in (*entries, *project.http):
-        refuse_secrets(listed, listed.read_config() if isinstance(listed, EdgeEntry) else {})
     for gateway in project.http:
         if derived := _http_fields(project, gateway, notes, has_secrets=bool(secrets)):
             spec = {"clusterRef": cluster, "image": image}
@@ -323,7 +321,8 @@ def _http_fields(
             f"a pod needs a port from 1024 on, and has its metrics at {_METRICS_PORT}. Change port."
         )
     fields: dict[str, object] = {"kind": "Http", "network": network}
-    commands = commands_of(load_routes(project, entry, settings))
+    classes = commands_of(load_routes(project, entry, settings))
+    commands = {schema_of(one, "").schema_id: one.__qualname__ for one in classes}
     if "publish" not in entry.table:
         fields["publish"] = [Commented(*one) for one in sorted(commands.items())]
     fields["resources"] = {"memory": _HTTP_MEMORY} | entry.read("resources", dict[str, Any], dict[str, Any]())
@@ -508,9 +507,10 @@ def _resource(kind: str, entry: Entry, spec: dict[str, Any]) -> str:
         "metadata": {"name": entry.name},
         "spec": with_quantities(spec, schemas()[kind]["properties"]["spec"]),
     }
-    refuse_secrets_in(entry, spec)
     try:
         check_resource(resource)
-        return yaml_text(resource)
+        text = yaml_text(resource)
     except ConfigError as error:
         raise entry.error(str(error)) from error
+    refuse_secrets(entry, spec)
+    return text
