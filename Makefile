@@ -56,7 +56,7 @@ LIFE_SECONDS ?= $$(($(LIFE_TIMES) * $(if $(filter life,$1),13,$(if $(filter life
 LIFE_TIMES := 1
 PLAY = PYTHONPATH=.:tests $(BIN)/python -m $(subst -,.,$1) --first $(FIRST) \
 	$(if $(filter file,$(origin SEEDS)),--seconds $(LIFE_SECONDS),--seeds $(SEEDS)) $(LIFE)
-OTHER_LIVES := life-application life-backups life-operator life-fix life-readers
+OTHER_LIVES := life-application life-backups life-operator life-fix life-readers life-repairs
 # The seeds of `make test-more` lie in the second half of those of the commit.
 MORE_FIRST = $$(($(FIRST) + 50000))
 
@@ -64,6 +64,8 @@ MORE_FIRST = $$(($(FIRST) + 50000))
 TEST := test-python test-data test-essential journey test-rust check sim life
 TEST_MORE := e2e-more test-process test-upgrade test-contract chaos life-more sim-more second-opinion check-platforms docs
 SUITES ?=
+# The part of `e2e-more`, `test-process` and the faults of `life-more` that runs, such as 2/3.
+TURN ?= 1/1
 PYTEST := $(BIN)/pytest
 
 # Options of the chaos suite, such as CHAOS='--seed 7'.
@@ -147,7 +149,7 @@ unit: setup  ## Run the unit tests of both languages, in seconds once built.
 test: setup  ## Run the first tier of tests, up to one journey on Kubernetes. SUITES="check sim" selects suites.
 	@"$(PYTHON)" scripts/suites.py "$(MAKE)" $(or $(SUITES),$(TEST))
 
-test-more: setup  ## Run the second tier: all other tests that a change must pass.
+test-more: setup  ## Run the second tier: all other tests that a change must pass. TURN=2/3 runs a part of the longest suites.
 	@"$(PYTHON)" scripts/suites.py "$(MAKE)" $(or $(SUITES),$(TEST_MORE))
 
 rust-tests: setup  ## Compile the Rust tests and the simulator.
@@ -166,7 +168,7 @@ test-essential: setup  ## Run the most telling tests of real processes, which ha
 	$(PYTEST) -n 4 --dist loadfile -m 'essential and not soak' $$(grep -rl --include='test_*.py' mark.essential tests/process)
 
 test-process: setup  ## Run the other tests of real processes: nodes, services and gateways run under load, crash and restart.
-	$(PYTEST) -n 5 --dist loadfile -m 'not essential and not soak' tests/process
+	$(PYTEST) -n 5 --dist loadfile -m 'not essential and not soak' --turn $(TURN) tests/process
 
 test-data: setup  ## Replay, continue and restore the data of all releases.
 	$(PYTEST) -n 4 --dist worksteal tests/released/data
@@ -201,13 +203,14 @@ else
 endif
 
 life-more: setup  ## Play further histories of all kinds, and plant all known faults; the histories must find each one.
-	$(MAKE) --keep-going life $(OTHER_LIVES) FIRST=$(MORE_FIRST) LIFE=--mutations LIFE_TIMES=2
+	$(MAKE) --keep-going life $(OTHER_LIVES) FIRST=$(MORE_FIRST) LIFE='--mutations --turn $(TURN)' LIFE_TIMES=2
 
 life-application:  ## Play only the histories of three services, a reader and a client. LIFE_SECONDS=600 or SEEDS=2000 plays more.
 life-backups:  ## The same for backups and restores.
 life-operator:  ## The same for clusters on a model of Kubernetes.
 life-fix:  ## The same for FIX sessions with a reference counterparty.
 life-readers:  ## The same for readers and sinks.
+life-repairs:  ## The same for repairs of a wrong state.
 $(OTHER_LIVES): setup
 	$(call PLAY,$@)
 
@@ -257,7 +260,7 @@ journey: setup  ## Run only the journey: install the latest release, apply, upgr
 	@$(BIN)/python -m e2e e2e/test_journey.py
 
 e2e-more: setup  ## Run the other end-to-end tests.
-	@$(BIN)/python -m e2e --ignore=e2e/test_journey.py
+	@$(BIN)/python -m e2e --ignore=e2e/test_journey.py --turn=$(TURN)
 
 e2e-programs: setup  ## Build the programs of the Kubernetes cluster and the images ahead of `make e2e`.
 	@$(BIN)/python -m e2e --build

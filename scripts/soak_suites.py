@@ -19,8 +19,8 @@ def _files(names: str) -> str:
 
 MARKED = {
     "property": "tests/unit tests/property",
-    "process": "tests/process",
-    "e2e-upgrades": _files("upgrade_soak application"),
+    "process": "tests/process tests/released",
+    "e2e-upgrades": _files("upgrade_soak upgrade_check application"),
     "e2e-versions": _files("canary canary_soak releases gateway_versions large_ledger"),
     "e2e-disasters": _files("disasters restore two_sites machines operator_heals volumes defaults"),
     "e2e-platform": _files(

@@ -211,12 +211,13 @@ def run_all(make: str, suites: list[str]) -> list[Outcome]:
     return [outcomes[one] for one in (*suites, *sorted(wanted.difference(suites)))]
 
 
-def report(outcomes: list[Outcome], minutes: float, target: str = "test") -> str:
+def report(outcomes: list[Outcome], minutes: float, target: str = "test", turn: str = "1/1") -> str:
     """Render the table of suites with a total, the failed suites, all that did not run, and the counts.
 
     Args:
         minutes: Time of the whole run. It is less than the sum if suites have overlapped.
         target: The target of the Makefile that selects these suites with SUITES.
+        turn: The part of the longest suites that has run.
     """
     width = max(len("suite"), *(len(outcome.suite) for outcome in outcomes))
     lines = ["", f"{'suite':<{width}}  minutes  of CPU  result"]
@@ -236,6 +237,11 @@ def report(outcomes: list[Outcome], minutes: float, target: str = "test") -> str
     counts = Counter(outcome.result for outcome in outcomes)
     skipped = f", {counts['not run']} skipped" if counts["not run"] else ""
     lines.append(f"{counts['passed']} passed, {counts['FAILED']} failed{skipped}{_gaps(outcomes, target)}")
+    number, count = map(int, turn.split("/"))
+    if others := [f"TURN={one}/{count}" for one in range(1, count + 1) if one != number]:
+        lines[-1] = (
+            f"{lines[-1].rstrip('.')}. NOT RUN: the other turns. Run `make test-more` with {', '.join(others)}."
+        )
     return "\n".join(lines)
 
 
@@ -272,7 +278,7 @@ def main(make: str, suites: list[str]) -> int:
     outcomes = [
         replace(o, skipped={t: why for t, why in o.skipped.items() if t not in ran}) for o in outcomes
     ]
-    print(report(outcomes, (time.monotonic() - began_s) / 60), flush=True)
+    print(report(outcomes, (time.monotonic() - began_s) / 60, turn=os.environ.get("TURN", "1/1")), flush=True)
     return 0 if all(outcome.passed for outcome in outcomes) else 1
 
 

@@ -22,6 +22,7 @@ jobs:
           - life-fix
           - life-operator
           - life-readers
+          - life-repairs
           - sim
     env:
       SUITE: ${{ matrix.suite }}

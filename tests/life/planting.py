@@ -16,7 +16,15 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 
-SUITES = ("life", "life.application", "life.backups", "life.fix", "life.operator", "life.readers")
+SUITES = (
+    "life",
+    "life.application",
+    "life.backups",
+    "life.fix",
+    "life.operator",
+    "life.readers",
+    "life.repairs",
+)
 TABLES = (*(f"{suite}.mutations" for suite in SUITES), "life.unit_mutations")
 PACKAGES = ("sequencer", "sequencer_operator")
 SEEDS = range(1, 201)
