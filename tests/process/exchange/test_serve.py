@@ -121,8 +121,8 @@ def test_the_page_goes_on_at_the_other_gateway_when_its_own_is_killed(served: Se
         chromium.run(story())
 
 
-def test_the_mouse_finds_an_order_its_trade_and_the_book_before_it(served: Served) -> None:
-    async def trade() -> None:
+def test_the_console_finds_an_order_its_trade_and_the_book_before_it(served: Served) -> None:
+    async def trade() -> int:
         # The automatic accounts do not trade this instrument.
         async with (
             Client.from_directory(served.directory) as client,
@@ -133,19 +133,24 @@ def test_the_mouse_finds_an_order_its_trade_and_the_book_before_it(served: Serve
                 Deposit(77, 7, 50),
                 Deposit(78, CASH, 10_000),
                 NewOrder(77, 1, 7, Side.SELL, Kind.LIMIT, 12, 431, 1),
-                NewOrder(78, 1, 7, Side.BUY, Kind.LIMIT, 5, 440, 1),
             ):
                 await publish(session, command)
+            position = await publish(session, NewOrder(78, 1, 7, Side.BUY, Kind.LIMIT, 5, 440, 1))
             await client.query("matching", BookDepth(7, 1), Depth)
+            return position
 
     async def story() -> None:
-        await trade()
+        position = await trade()
         async with chromium.page(served.said["console"]) as page:
             gateways = page.get_by_role("row").filter(
                 has=page.get_by_role("cell", name="gateway", exact=True)
             )
             await expect(gateways.locator(".badge")).to_have_text(["up", "up"])
             await page.get_by_role("link", name="NewOrder").first.click()
+            # The live view has only the newest orders, and the automatic accounts go on trading.
+            await page.get_by_label("Since").fill(str(position))
+            await page.get_by_role("button", name="Search", exact=True).click()
+            await expect(page.get_by_role("heading", name="Oldest first")).to_be_visible()
             await (
                 page.get_by_role("listitem")
                 .filter(has_text="account=78")
