@@ -224,7 +224,7 @@ impl Engine {
     fn ids(&self) -> PyResult<(u64, bool)> {
         let engine = self.engine()?;
         let position = engine.position();
-        let ids = engine.ids_at(position);
+        let ids = engine.ids();
         Ok((ids.carried_to(position), ids.is_dense_at(position)))
     }
 
@@ -376,6 +376,7 @@ impl Engine {
         ids: (u64, bool),
     ) -> PyResult<Option<u32>> {
         let (next_id, is_dense) = ids;
+        let ids = Ids::new(next_id, is_dense || position <= Ids::DENSE_FROM);
         let epoch =
             |(number, version, start, dropped, records, end_at, admitted, is_closed, rules): SavedEpoch| {
                 let mut outbox = Outbox::default();
@@ -405,16 +406,17 @@ impl Engine {
         };
         let epochs = epochs.into_iter().map(epoch).collect();
         let reported = reported.into_iter().map(report).collect();
-        let mut engine = self.engine()?;
-        match engine.start_at(Place { version, position, time_ns, mark, index, epochs, reported, next_id }) {
-            Ok(()) => {
-                engine
-                    .program
-                    .clock
-                    .get()
-                    .set_ids(Ids::new(next_id, is_dense || position <= Ids::DENSE_FROM));
-                Ok(None)
-            }
+        match self.engine()?.start_at(Place {
+            version,
+            position,
+            time_ns,
+            mark,
+            index,
+            epochs,
+            reported,
+            ids,
+        }) {
+            Ok(()) => Ok(None),
             Err(Unfit::Owes(epoch)) => Ok(Some(epoch)),
             Err(Unfit::Damaged) => {
                 Err(PyValueError::new_err("the snapshot refers to an epoch that it does not contain"))

@@ -115,8 +115,8 @@ pub struct Place {
     pub epochs: Vec<Epoch>,
     /// Divergence reports of the current epoch, so that a halted service stays halted after a restart.
     pub reported: Vec<Divergence>,
-    /// See [`Ids::carried_to`].
-    pub next_id: u64,
+    /// Source of the ids from this position on.
+    pub ids: Ids,
 }
 
 /// The input that a state machine handles, for the report if it fails.
@@ -436,14 +436,14 @@ impl<P: Program> Engine<P> {
             index: self.state.epochs.index,
             epochs: self.state.epochs.known.clone(),
             reported: self.state.reported().copied().collect(),
-            next_id: self.ids_at(self.position).carried_to(self.position),
+            ids: self.ids(),
         }
     }
 
-    /// Returns the source of ids once the current epoch has reached a position.
+    /// Returns the source of the ids from the engine's position on.
     #[must_use]
-    pub fn ids_at(&self, position: u64) -> Ids {
-        let position = position.min(self.state.epochs.next_start());
+    pub fn ids(&self) -> Ids {
+        let position = self.position.min(self.state.epochs.next_start());
         let is_wide = |epoch: &Epoch| epoch.rules < Rules::Exact && epoch.start < position;
         let ids = self.program.ids();
         if self.state.epochs.current().is_some_and(is_wide) { ids.widened_at(position) } else { ids }
@@ -479,7 +479,7 @@ impl<P: Program> Engine<P> {
         self.state.epochs.index = place.index;
         self.state.load_reported(place.reported);
         (self.position, self.began_at, self.time_ns) = (place.position, place.position, place.time_ns);
-        self.program.set_ids(Ids::new(place.next_id, false));
+        self.program.set_ids(place.ids.renewed());
         if self.is_registered() {
             if self.settings.progress_bytes > 0 {
                 self.mark = place.mark.min(self.mark_after(place.position));

@@ -48,7 +48,7 @@ impl Ids {
         Self { taken: 0, ..self }
     }
 
-    /// Returns a source whose ids from a position on are above all dense ones. So dense ids end for good, unless they have not begun there.
+    /// Returns a source that has 1,024 ids for each byte again, for good. Up to [`Self::DENSE_FROM`] all sources have that, so nothing changes there.
     #[must_use]
     pub fn widened_at(self, position: u64) -> Self {
         Self { is_dense: self.is_dense && position <= Self::DENSE_FROM, ..self }

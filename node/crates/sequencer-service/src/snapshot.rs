@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::Place;
 use crate::epochs::{Epoch, NOWHERE};
+use crate::ids::Ids;
 use crate::replica_state::Divergence;
 use crate::timers::{Timer, Timers};
 
@@ -97,7 +98,8 @@ impl Saved {
     pub(crate) fn pack(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(self.state.len() + 1024);
         body.extend(self.service.to_le_bytes());
-        let Place { version, position, time_ns, mark, index, ref epochs, ref reported, next_id } = self.place;
+        let Place { version, position, time_ns, mark, index, ref epochs, ref reported, ids } = self.place;
+        let next_id = ids.carried_to(position);
         for number in [version, position, time_ns, mark, self.random, index as u64] {
             body.extend(number.to_le_bytes());
         }
@@ -216,7 +218,7 @@ impl<'a> Reader<'a> {
             index: 0,
             epochs: Vec::new(),
             reported: Vec::new(),
-            next_id: 0,
+            ids: Ids::default(),
         };
         let random = self.u64()?;
         place.index = usize::try_from(self.u64()?).ok()?;
@@ -228,7 +230,7 @@ impl<'a> Reader<'a> {
     }
 
     fn rules(&mut self, place: &mut Place) -> Option<()> {
-        place.next_id = self.u64()?;
+        place.ids = Ids::new(self.u64()?, false);
         place
             .epochs
             .iter_mut()
