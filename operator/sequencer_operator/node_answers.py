@@ -331,7 +331,7 @@ def backup_facts(status: JsonObject) -> BackupFacts:
         waiting_s=max(float(one["waiting_s"]) for one in stores),
         is_restorable=any(one["is_restorable"] for one in stores),
         trouble="; ".join(one["trouble"] for one in stores if one["trouble"]),
-        obstacle=next((str(one["obstacle"]) for one in stores if one.get("obstacle")), ""),
+        obstacle=next((f"{one['store']}: {one['obstacle']}" for one in stores if one.get("obstacle")), ""),
         stores=tuple(str(one["store"]) for one in stores),
         window=sum((_window(one, one) for one in surveyed), ()) if surveyed else None,
         services=tuple(

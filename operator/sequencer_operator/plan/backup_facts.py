@@ -43,11 +43,11 @@ class BackupFacts:
     waiting_s: float
     """Time for which the oldest missing log has been waiting for a store."""
     is_restorable: bool
-    """A cluster can be restored from the end of the copy."""
+    """A cluster can be restored from the end of the copy in some store."""
     trouble: str
     """Why the log is not copied to a store; otherwise empty."""
     obstacle: str = ""
-    """Why no cluster can be restored, with the next step. Releases up to 0.2.0 do not say it."""
+    """A store from which none can, with the reason and the next step. Releases up to 0.2.0 do not say it."""
     snapshots: tuple[StoredSnapshot, ...]
     stores: tuple[str, ...] = ()
     """Names of its stores."""

@@ -354,6 +354,15 @@ def test_a_service_without_a_snapshot_becomes_overdue_but_not_by_the_jump_of_a_r
     assert condition(status, "BackupReady").reason == reason
 
 
+@pytest.mark.parametrize(("trouble", "reason"), [("", "Incomplete"), ("no route", "Restorable")])
+def test_one_store_that_cannot_be_restored_is_named_although_the_other_can(trouble, reason):
+    good = {"store": "s3://good", "position": 900, "waiting_s": 0, "is_restorable": True, "trouble": ""}
+    bad = good | {"store": "s3://bad", "is_restorable": False, "obstacle": "A gap.", "trouble": trouble}
+    found = backup_facts({"commit": 900, "stores": [good, bad], "services": []})
+    ready = condition(judge_cluster(replace(settled(backup=BACKUP).facts(), backup=found)), "BackupReady")
+    assert (ready.reason, "s3://bad" in ready.message) == (reason, not trouble)
+
+
 def test_a_gateway_without_snapshots_is_never_overdue():
     since = (START - timedelta(days=30)).isoformat()
     status = reported(settled(backup=BACKUP), [(60, 0)], is_gateway=True, replay_from=0, replay_since=since)

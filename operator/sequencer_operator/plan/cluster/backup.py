@@ -290,7 +290,8 @@ def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
     else:
         yield Claim("Archiving", True, "UpToDate", "All stores have the log, except for its last seconds.")
     overdue = _overdue(facts, facts.spec.backup)
-    if not found.is_restorable:
+    # `Archiving` names a store that takes no log.
+    if not found.is_restorable or (found.obstacle and not found.trouble):
         yield Claim(
             "BackupReady",
             False,
