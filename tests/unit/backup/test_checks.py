@@ -94,11 +94,11 @@ def test_a_survey_that_finds_an_obstacle_overrules_the_check_before_it(aged, har
     aged.memory.lose([name]) if harm == "lost" else aged.memory.damage(name)
     aged.clock.sleep(1)
     check._survey_and_choose_pause()
-    obstacle, checked_at, _, survey, is_unreadable = check.verdict
-    assert ("verify --repair" in obstacle) == is_unreadable == (harm == "damaged")
-    expect(obstacle)
-    assert checked_at == survey.began_at
-    assert all(one.end < aged.position for one in survey.window.ranges)
+    verdict = check.verdict
+    assert ("verify --repair" in verdict.obstacle) == verdict.is_unreadable == (harm == "damaged")
+    expect(verdict.obstacle)
+    assert verdict.checked_at == verdict.survey.began_at
+    assert all(one.end < aged.position for one in verdict.survey.window.ranges)
 
 
 @pytest.mark.parametrize("moment", ["while it reads", "while it stores"])

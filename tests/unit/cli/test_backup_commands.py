@@ -104,6 +104,25 @@ def test_verify_finds_a_damaged_part_that_no_restore_of_the_end_needs(backup, st
     assert backup("verify", "--cluster", OLD)[0] == ExitCode.FAILED
 
 
+def test_verify_advises_a_repair_until_one_was_tried_also_beside_accepted_damage(backup, stored):
+    for part in (1, 2):
+        damage(stored.path(part))
+    accepted = ("--accept", f"log-{stored.at[1]}-{stored.at[2]}")
+    advice = [backup("verify", *words)[1].splitlines()[-1] for words in ((), accepted, ("--repair",))]
+    assert [("--repair" in one, "--accept" in one) for one in advice] == [
+        (True, False),
+        (True, True),
+        (False, True),
+    ]
+
+
+def test_verify_says_where_the_log_of_a_store_ends(backup, stored):
+    stored.path(len(stored.at) - 2).unlink()
+    (log,) = map(json.loads, backup("verify", "-o", "json")[1].splitlines())
+    assert (log["is_intact"], log["end"]) == (True, stored.at[-2])
+    assert stored.at[-2] in numbers_in(backup("verify")[1])
+
+
 def test_verify_gives_each_damaged_part_a_line(backup, stored):
     for part in (1, 2):
         damage(stored.path(part))

@@ -2,8 +2,8 @@
 
 1. The leader names the log that is due for a trim. The archiver reads that log whole from each of its stores that has a
    hold, compares the hashes, and stores again what is damaged or missing. Only then does it request the trim.
-2. Each hour, the *scrub* reads and repairs the next 360th of the log in each store. So it reads all of it in 15 days,
-   or in up to 30 if the log grows steadily. If no other copy can repair a part, it notes the damage in the store.
+2. Each hour, the *scrub* reads and repairs the next 360th of the log in each store. One pass takes 15 days, or up
+   to 30 if the log grows steadily. If no other copy can repair a part, the scrub notes the damage in the store.
 
 Invariant: an automatic trim removes only log that this process has just read intact from each of its stores with a
 hold. Each attempt reads all of it again, and its result expires. So no trim deletes the last good copy.
@@ -111,7 +111,7 @@ class Verifier:
                 raise UnavailableError(
                     f"The nodes have not confirmed the log in {mender.name}.", retry_after_s=_PAUSE_S_MIN
                 )
-            # The span may end within a frame, but a repair stores whole frames. So it goes on to the end of that part.
+            # A repair stores whole frames, and the span may end within one. A part always ends behind a frame.
             end = next((part.end for part in archiver.archive.parts_from(span.end - 1)), archiver.position)
             missing = mender.repair(Span(span.first, end), self._nodes, reads=True).missing
         return all(one.first >= span.end for one in missing)

@@ -158,7 +158,8 @@ class BackupMonitor(Collector):
             trouble = (
                 trouble or f"no leader answers, so the end of the log is unknown ({self._watch.why_silent})"
             )
-        obstacle, checked_at, services, survey, _ = archiver.check.verdict
+        verdict = archiver.check.verdict
+        obstacle, survey = verdict.obstacle, verdict.survey
         if (own := archiver.obstacle) and own != obstacle:
             obstacle, survey = own, None
         return StoreStatus(
@@ -167,10 +168,10 @@ class BackupMonitor(Collector):
             waiting_s=round(waiting_s, 1),
             is_restorable=not obstacle,
             obstacle=obstacle,
-            checked_at=checked_at,
+            checked_at=verdict.checked_at,
             window=None if survey is None else survey.window.ranges,
             surveyed_at=None if survey is None else survey.began_at,
-            services=services,
+            services=verdict.services,
             trouble=trouble,
             upkeep_trouble={} if archiver.upkeep is None else archiver.upkeep.trouble,
             damaged=archiver.check.damaged,

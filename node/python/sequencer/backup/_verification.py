@@ -63,6 +63,7 @@ class LogCheck(msgspec.Struct, frozen=True, kw_only=True):
         error: Why it is damaged, or cannot be restored to its end; None if it can.
         warning: Evidence that the cluster had more log or FIX messages than the store has.
         gaps: Start and end of the log that the store lacks, although retention has not deleted it.
+        end: Position at which a restore of `latest` would end; 0 if there is none.
     """
 
     cluster: str
@@ -70,6 +71,7 @@ class LogCheck(msgspec.Struct, frozen=True, kw_only=True):
     error: str | None
     warning: str | None
     gaps: tuple[tuple[int, int], ...] = ()
+    end: int = 0
 
 
 class Verification(msgspec.Struct, frozen=True, kw_only=True):
@@ -205,16 +207,16 @@ def verify_log(
     """Make the checks of a restore of `latest`, and read all other parts, core states, exports and FIX messages."""
     findings = findings or Findings(archive.store, archive.cluster, ignored)
     errors = _Errors(findings=findings)
-    warning = None
+    warning, end = None, 0
     services: dict[int, str] = {}
     gaps: tuple[tuple[int, int], ...] = ()
     start = needed_start(archive.store, archive.cluster)
     with errors.noting():
         stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
         gaps = tuple(_gaps(stored.runs(), kept_from(archive)))
-        found = stored.state_at(LogPoint(), on_progress).services()
-        services = {service: name for service, name, _ in found if name not in ignored}
-        warning = stored.missing_end() or None
+        latest = stored.state_at(LogPoint(), on_progress)
+        services = {service: name for service, name, _ in latest.services() if name not in ignored}
+        warning, end = stored.missing_end() or None, latest.position
     # A damaged record keeps no copy from being restored.
     warnings = _Errors(*filter(None, [warning]))
     with warnings.noting():
@@ -260,7 +262,9 @@ def verify_log(
         findings.has_failed = True
         errors.texts[0] = f"The log of {archive.cluster} in {store}: {errors.texts[0]}"
     # fault: verify-reads-only-snapshots/2
-    return LogCheck(cluster=archive.cluster, store=store, error=errors.joined(), warning=warning, gaps=gaps)
+    return LogCheck(
+        cluster=archive.cluster, store=store, error=errors.joined(), warning=warning, gaps=gaps, end=end
+    )
 
 
 def kept_from(archive: LogArchive) -> Position:

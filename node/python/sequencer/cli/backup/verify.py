@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from sequencer._problems import Problem, Step
+from sequencer._problems import Problem, Step, as_sentences
 from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record
 from sequencer.cli.backup.stores import (
     IgnoreOption,
@@ -29,6 +29,7 @@ from sequencer.cli.output import (
     print_note,
     print_table,
     print_text,
+    spelling,
 )
 from sequencer.cli.progress import byte_progress
 from sequencer.errors import FailedError, SequencerError
@@ -173,7 +174,7 @@ def verify(
     else:
         _print_checks(found)
     if not found.is_intact:
-        advice = _repair_advice(found, has_tried=repairs or bool(accepted))
+        advice = _repair_advice(found, has_repaired=repairs, has_accepted=bool(accepted))
         raise _failures(found, name, cluster).within("", advice).error(FailedError)
     if name is None:
         require_log(stores, selected, ((one.store, one.cluster) for one in found.logs))
@@ -213,12 +214,11 @@ def _repair(options: ConnectionOptions, stores: BackupStores, cluster: str | Non
             print_text(f"Stored again in {one.store}: {one.repaired} of {one.cluster}")
 
 
-def _repair_advice(found: Verification, *, has_tried: bool) -> str:
+def _repair_advice(found: Verification, *, has_repaired: bool, has_accepted: bool) -> str:
     if not any([one.error for one in found.snapshots] + [one.error for one in found.logs]):
         return ""
-    if not has_tried:
-        return "Before you delete anything, try --repair, with a --store for each store."
-    steps = (
+    repair = (Step("Before you delete anything, try --repair, with a --store for each store."),)
+    give_up = (
         Step(
             "If no copy of a damaged object exists, run {command} for each service, and then add --accept with the "
             "name in brackets.",
@@ -227,7 +227,8 @@ def _repair_advice(found: Verification, *, has_tried: bool) -> str:
         ),
         Step("If the cluster is gone, {command} shows the points that a restore can reach.", "backup status"),
     )
-    return " ".join(map(as_advice, steps))
+    steps = give_up if has_repaired else repair + give_up if has_accepted else repair
+    return as_sentences(steps, spelling(""))
 
 
 def _print_checks(found: Verification) -> None:
@@ -237,7 +238,7 @@ def _print_checks(found: Verification) -> None:
         elif copy.snapshot is not None:
             print_text(f"{copy.snapshot.name} at {copy.snapshot.position} in {copy.store}: intact")
     for log in found.logs:
-        result = log.error or f"The log of {log.cluster} in {log.store}: intact and restorable"
+        result = log.error or f"The log of {log.cluster} in {log.store}: intact and restorable to {log.end}"
         print_text(*result.split("\n"))
         if log.warning:
             print_note(log.warning)
