@@ -211,7 +211,7 @@ def run_all(make: str, suites: list[str]) -> list[Outcome]:
     return [outcomes[one] for one in (*suites, *sorted(wanted.difference(suites)))]
 
 
-def report(outcomes: list[Outcome], minutes: float, target: str = "test", turn: str = "1/1") -> str:
+def report(outcomes: list[Outcome], minutes: float, target: str = "test", turn: str = "") -> str:
     """Render the table of suites with a total, the failed suites, all that did not run, and the counts.
 
     Args:
@@ -237,8 +237,8 @@ def report(outcomes: list[Outcome], minutes: float, target: str = "test", turn: 
     counts = Counter(outcome.result for outcome in outcomes)
     skipped = f", {counts['not run']} skipped" if counts["not run"] else ""
     lines.append(f"{counts['passed']} passed, {counts['FAILED']} failed{skipped}{_gaps(outcomes, target)}")
-    number, count = map(int, turn.split("/"))
-    if others := [f"TURN={one}/{count}" for one in range(1, count + 1) if one != number]:
+    count = int(turn.partition("/")[2] or 0)
+    if others := [f"TURN={one}/{count}" for one in range(1, count + 1) if f"{one}/{count}" != turn]:
         lines[-1] = (
             f"{lines[-1].rstrip('.')}. NOT RUN: the other turns. Run `make test-more` with {', '.join(others)}."
         )
@@ -278,7 +278,7 @@ def main(make: str, suites: list[str]) -> int:
     outcomes = [
         replace(o, skipped={t: why for t, why in o.skipped.items() if t not in ran}) for o in outcomes
     ]
-    print(report(outcomes, (time.monotonic() - began_s) / 60, turn=os.environ.get("TURN", "1/1")), flush=True)
+    print(report(outcomes, (time.monotonic() - began_s) / 60, turn=os.environ.get("TURN", "")), flush=True)
     return 0 if all(outcome.passed for outcome in outcomes) else 1
 
 

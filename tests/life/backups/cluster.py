@@ -177,7 +177,9 @@ class Cluster:
         ids = [fields["id"] for _, fields in stamped]
         require(all(a < b for a, b in pairwise(ids)), "one meaning", f"{self} has given the ids {ids}")
         require(
-            max(ids, default=0) < 2**53, "one meaning", f"JSON has no numbers for the ids {ids} of {self}"
+            max(ids, default=0) < 2**53,
+            "ids stay numbers",
+            f"JSON has no numbers for the ids {ids} of {self}",
         )
         if self.closed_at is not None:
             late = self.log.frames[self.log.count_before(self.closed_at) :]
