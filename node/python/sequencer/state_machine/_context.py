@@ -76,8 +76,8 @@ class Context(Moment, Protocol):
     def new_id(self) -> int:
         """Return an id that no other call in this service ever returns.
 
-        Ids increase. They stay below 2**53, and so exact in JavaScript, for 2 PiB of log; a restore counts as 4 TiB.
-        They get larger after a switch behind 6 TiB that does not continue the state, such as `service rewind`.
+        Ids increase, and stay below 2**63. They exceed 2**53 only in the cases that
+        docs/reference/state-machines.md lists under Ids. In a gateway of your own, pass them to JavaScript as text.
 
         Raises:
             MisuseError: More than 1024 ids are requested for one input.
