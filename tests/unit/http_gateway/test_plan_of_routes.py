@@ -221,6 +221,49 @@ def test_two_parameters_of_a_path_keep_their_places(plan, path, is_ok):
     assert plan([side, ("{book}", path)], deployed=[side, ("{book}", "{book}/{side}")])["ok"] is is_ok
 
 
+def test_the_owner_and_a_parameter_do_not_change_places(plan):
+    found = plan([("{book}", "{account}"), ('owner = "account", answers', 'owner = "book", answers')])
+    assert not found["ok"]
+    expect(found["breaks"][0]["text"])
+
+
+CANCEL = (
+    "# older\n\nclass Books(StateMachine, atomic=True):\n",
+    """@message(schema=3)
+class Cancel(Struct, frozen=True):
+    request: Request
+    account: str
+    book: str
+    qty: int
+class Books(StateMachine, atomic=True):
+    @handles(Cancel, once=timedelta(days=1))
+    def cancel(self, cancel, ctx): ...
+""",
+)
+
+
+def test_a_route_keeps_its_command_although_another_has_the_same_fields(plan):
+    found = plan([CANCEL, ('command = "Order"', 'command = "Cancel"')], deployed=[CANCEL])
+    assert not found["ok"] and [one["facts"]["message"] for one in found["breaks"]] == ["Order"]
+    expect(found["breaks"][0]["text"])
+
+
+@pytest.mark.parametrize(
+    ("route", "is_ok"),
+    [
+        ("POST /books/all", False),
+        ("PUT /books/all", True),
+        ("POST /books/{book}/all", True),
+        ("POST /desks/all", True),
+        ("POST /{book}/all", True),
+    ],
+)
+def test_a_new_route_takes_no_request_from_a_deployed_one(plan, route, is_ok):
+    table = '{ command = "Cancel", owner = "account", answers = { Filled = 201 } }'
+    found = plan([CANCEL, ('"GET /fills"', f'"{route}" = {table}\n"GET /fills"')], deployed=[CANCEL])
+    assert found["ok"] is is_ok, found
+
+
 def test_a_route_keeps_the_older_versions_that_it_has_served(plan):
     deployed = [QUANTITY, *NEW_ORDER]
     assert plan(deployed, deployed=deployed)["ok"]

@@ -1,13 +1,13 @@
 """Compares the JSON on the routes of an HTTP gateway with that of its deployed code.
 
 Invariant: if nothing is found, each deployed route remains with its statuses and events. It takes each request that it
-takes today, and callers find in each answer or event all that they find today.
+takes today, as the same message with the same fields. Callers find in each answer or event all that they find today.
 
 No check can see that a value has got another meaning. So no request of an old version may fit a new one: it would
 skip its upcaster.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from sequencer.catalogue.compatibility import differences
@@ -40,11 +40,30 @@ def _breaks(part: Part, before: Part) -> Iterator[Break]:
                     schema, "", f"{part} would no longer serve `{route}`", "Keep it beside the new one."
                 )
         elif first.version:
+            for other in sorted(routes.keys() - deployed.keys()):
+                if _hides(other, route):
+                    text = f"`{other}` would take some of the requests to `{route}`"
+                    yield Break(schema, "", text, "Give it a path that no value of a parameter can spell.")
             for schema, old in olds:
                 yield from _requests(route, schema, old, news, [one for _, one in olds])
         else:
             for its, new in news:
                 yield from _answers(route, its, new, olds)
+
+
+def _hides(new: str, old: str) -> bool:
+    """Return whether some path fits both routes, and the gateway would choose the new one."""
+    ours, theirs = (" ".join(one.split()[:2]).split("/") for one in (new, old))
+    return (
+        len(ours) == len(theirs)
+        and all(one == other or "{}" in (one, other) for one, other in zip(ours, theirs, strict=True))
+        and precedence(ours) < precedence(theirs)
+    )
+
+
+def precedence(segments: Sequence[str]) -> list[bool]:
+    """Return the key by which a gateway sorts its paths. One with a parameter must not hide a fixed one."""
+    return [one.startswith("{") for one in segments]
 
 
 def is_unknown_json(part: Part, before: Part) -> bool:
@@ -66,8 +85,17 @@ def _requests(
     route: str, schema: int, old: Served, news: list[tuple[int, Served]], known: list[Served]
 ) -> Iterator[Break]:
     news = sorted(news, key=lambda one: (one[1].version != old.version, -one[1].version))
+    its, nearest = news[0]
+    if its != schema:
+        text = f"`{route}` would send `{nearest.form.name}` instead of `{old.form.name}`"
+        yield Break(schema, "", text, "Give the other message a path of its own.")
+        return
+    if nearest.version == old.version and (now := _in_path(nearest)) != (before := _in_path(old)):
+        text = f"`{route}` would fill {now} from its path, instead of {before}"
+        yield Break(schema, "", text, "Keep the parameters in their places, or choose another path.")
+        return
     if all(differences(old.form, new.form) for _, new in news):
-        for one in differences(old.form, news[0][1].form):
+        for one in differences(old.form, nearest.form):
             yield Break(
                 schema,
                 one.field,
@@ -76,10 +104,9 @@ def _requests(
                 "parameters, name its class in the route, and give the new version another path.",
             )
         return
-    for its, new in news:
+    for _, new in news:
         if (
-            its == schema
-            and new.version > old.version
+            new.version > old.version
             and all((one.version, one.form) != (new.version, new.form) for one in known)
             and _is_alike(old.form, new.form, (old.form.name, new.form.name))
         ):
@@ -91,6 +118,12 @@ def _requests(
                 "If a value gets another meaning or default, rename a required field outside of lists and dicts, or "
                 "give the new version another path.",
             )
+
+
+def _in_path(served: Served) -> str:
+    """Name the fields that get the parameters of the path, in their order."""
+    places = {one.name: one.attribute for one in served.form.root.fields if one.attribute}
+    return " and ".join(f"`{places[one]}`" for one in sorted(places))
 
 
 def _is_alike(old: Form, new: Form, *records: tuple[str, str]) -> bool:

@@ -17,6 +17,7 @@ from msgspec import Struct, inspect
 from msgspec.structs import replace
 
 from sequencer._project import HttpEntry, Project, read_types
+from sequencer.catalogue.callers import precedence
 from sequencer.catalogue.declaring import edge_part, service_part
 from sequencer.catalogue.forms import Served
 from sequencer.catalogue.values import Entry, Part, Use
@@ -91,8 +92,7 @@ def load_routes(project: Project, entry: HttpEntry, settings: HttpSettings) -> l
                 _check_consent(code.halting(route.inputs.message), settings.may_halt)
         except UnfitError as error:
             raise entry.error(f'the route "{name}" is refused: {error}.') from error
-    # A path with a parameter must not hide a fixed one.
-    return sorted(routes, key=lambda one: [part.startswith("{") for part in one.path.split("/")])
+    return sorted(routes, key=lambda one: precedence(one.path.split("/")))
 
 
 def gateway_part(name: str, routes: Sequence[Route]) -> Part:
