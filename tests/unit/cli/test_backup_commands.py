@@ -9,8 +9,9 @@ import shutil
 from uuid import uuid4
 
 import pytest
+from sequencer._native import encode_new_term
 from sequencer.admin import Profile, Profiles
-from sequencer.backup import SnapshotFacts, replacement_of
+from sequencer.backup import LogArchive, SnapshotFacts, read_origin, replacement_of
 from sequencer.cli.app import run
 from sequencer.cli.backup import restore as backup_restore
 from sequencer.cli.exits import ExitCode
@@ -109,11 +110,59 @@ def test_verify_advises_a_repair_until_one_was_tried_also_beside_accepted_damage
         damage(stored.path(part))
     accepted = ("--accept", f"log-{stored.at[1]}-{stored.at[2]}")
     advice = [backup("verify", *words)[1].splitlines()[-1] for words in ((), accepted, ("--repair",))]
-    assert [("--repair" in one, "--accept" in one) for one in advice] == [
+    assert [("--repair" in one, "add --accept" in one) for one in advice] == [
         (True, False),
         (True, True),
         (False, True),
     ]
+
+
+def store_first_part(stored, new):
+    origin = read_origin(stored.store, new)
+    term = {"term": origin.term + 1, "previous_term": origin.term, "leader": 1}
+    frame = encode_new_term(at=origin.start, timestamp_ns=stored.log.time_ns, **term)
+    return LogArchive(stored.store, cluster=new).save(frame, origin.start, origin.term).end
+
+
+def test_the_loss_in_a_replaced_cluster_is_accepted_once_its_successor_is_stored_and_stays_a_gap(
+    backup, stored, tmp_path
+):
+    new = json.loads(restore(backup, "new", *REPLACE, "-o", "json")[1])["cluster"]
+    damage(stored.path(2))
+    hole = stored.at[2:4]
+    accepted = ("--accept", f"log-{hole[0]}-{hole[1]}")
+    code, said = backup("verify", *accepted)
+    assert code == ExitCode.FAILED and "is accepted." not in said
+
+    end = store_first_part(stored, new)
+    assert backup("verify", *accepted)[0] == ExitCode.FAILED, "the new cluster needs that log too"
+
+    (tmp_path / "snapshot").write_bytes(b"service")
+    stored.snapshots(cluster=new).save(
+        tmp_path / "snapshot", SnapshotFacts("bank", 1, end, digest=9, replica=0)
+    )
+    assert backup("verify", *accepted)[0] == backup("verify")[0] == ExitCode.OK
+    records = map(json.loads, backup("verify", "-o", "json")[1].splitlines())
+    logs = {one["cluster"]: (one["end"], one["gaps"]) for one in records if "gaps" in one}
+    assert logs == {OLD: (0, [hole]), new: (end, [hole])}
+    (status,) = json.loads(backup("status", "--cluster", new, "-o", "json")[1])
+    assert [(one["start"] <= hole[0], one["end"]) for one in status["ranges"]] == [
+        (True, hole[0]),
+        (False, end),
+    ]
+    assert not status["damaged"]
+
+
+def test_the_status_of_a_restored_cluster_has_the_damage_in_the_log_that_it_inherits(backup, stored):
+    stored.save_state(4)
+    stored.save_snapshot(4)
+    new = json.loads(restore(backup, "new", "-o", "json")[1])["cluster"]
+    store_first_part(stored, new)
+    damage(stored.path(2))
+    assert backup("verify")[0] == ExitCode.FAILED
+    (status,) = json.loads(backup("status", "--cluster", new, "-o", "json")[1])
+    assert status["damaged"] == [f"log-{stored.at[2]}-{stored.at[3]}"]
+    assert not any(one["start"] <= stored.at[3] <= one["end"] for one in status["ranges"])
 
 
 def test_verify_says_where_the_log_of_a_store_ends(backup, stored):

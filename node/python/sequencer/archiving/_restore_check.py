@@ -21,7 +21,7 @@ from sequencer.backup import (
     read_cut,
     time_of,
 )
-from sequencer.backup._notes import CrashNote, Damage, DamageNotes
+from sequencer.backup._notes import CrashNote, known_damage
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting.recurring import RecurringTask
@@ -301,9 +301,9 @@ class RestoreCheck:
 
     def _stored(self) -> StoredCluster:
         store, cluster = self._archive.store, self._archive.cluster
-        notes = DamageNotes(store, cluster)
-        self.damaged = notes.names(Damage.FOUND)
-        return StoredCluster([store], cluster, damaged=notes.parts(Damage.FOUND, Damage.ACCEPTED))
+        damage = known_damage(store, cluster)
+        self.damaged = damage.names
+        return StoredCluster([store], cluster, damaged=damage.parts)
 
     def _judge(self, followed: _native.CoreState, state: _native.CoreState, ticket: int) -> _Check:
         store, cluster = self._archive.store, self._archive.cluster

@@ -207,7 +207,7 @@ class LogArchive:
         return sorted(parts)
 
     def _ancestor(self, origin: Origin) -> LogArchive:
-        return LogArchive(self.store, cluster=origin.cluster)
+        return LogArchive(self.store, cluster=origin.cluster, damaged=self._damaged)
 
     # Writing and reading.
 

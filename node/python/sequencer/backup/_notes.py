@@ -19,7 +19,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from sequencer.backup._listing import newest_first, oldest_first
-from sequencer.backup._origin import read_origin
+from sequencer.backup._origin import line_of, read_origin
 from sequencer.errors import SequencerError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
@@ -185,6 +185,24 @@ class DamageNotes:
                 self._number += 1
                 self._store._put_empty(f"{self._folder}/{self._number:020d}-{state}-{name}")
                 self._states[name] = state
+
+
+class KnownDamage(NamedTuple):
+    """The damage of a cluster in one store, with that of the clusters whose log it continues."""
+
+    names: tuple[str, ...]
+    """Objects that are neither repaired nor accepted."""
+    parts: list[tuple[Position, Position]]
+    """Start and end of the damaged parts of the log, also of accepted ones."""
+
+
+def known_damage(store: ObjectStore, cluster: str) -> KnownDamage:
+    """Read the notes of a cluster and of its ancestors. Raises as `oldest_point`."""
+    line = [DamageNotes(store, one.cluster) for one in line_of(store, cluster)]
+    return KnownDamage(
+        tuple(name for notes in line for name in notes.names(Damage.FOUND)),
+        [part for notes in line for part in notes.parts(Damage.FOUND, Damage.ACCEPTED)],
+    )
 
 
 def damage_name(first: int, end: int) -> str:

@@ -30,6 +30,7 @@ from sequencer.backup._verification import (
     verify_log,
     verify_logs,
     verify_snapshots,
+    with_known_gaps,
 )
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import (
@@ -181,8 +182,8 @@ class BackupStores:
             return findings[store, owner]
 
         snapshots = verify_snapshots(self._folders(service, cluster), on_snapshots, findings_of)
-        logs = [
-            check
+        checks = [
+            (check, store)
             for store in (self.stores if service is None else ())
             for check in verify_logs(store, cluster, ignored, on_log, findings_of)
         ]
@@ -192,6 +193,7 @@ class BackupStores:
                 found.write(is_whole=service is None)
             except SequencerError as error:
                 unnoted.append(str(error))
+        logs = [with_known_gaps(check, store) for check, store in checks]
         used = {one.store for one in snapshots} | {one.store for one in logs}
         empty = [url for store in self.stores if (url := str(store.location)) not in used]
         keys = [

@@ -6,7 +6,7 @@ from datetime import datetime
 import msgspec
 
 from sequencer.backup._log_archive import LogArchive
-from sequencer.backup._notes import CrashNote, Damage, DamageNotes
+from sequencer.backup._notes import CrashNote, known_damage
 from sequencer.backup._origin import read_origin
 from sequencer.backup._replacement import replacement_of
 from sequencer.backup._restorable import StoredCluster
@@ -58,10 +58,8 @@ def summarize(archive: LogArchive) -> Summary:
         CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
         UnavailableError, NotAuthorizedError: The store does not answer.
     """
-    notes = DamageNotes(archive.store, archive.cluster)
-    stored = StoredCluster(
-        [archive.store], archive.cluster, damaged=notes.parts(Damage.FOUND, Damage.ACCEPTED)
-    )
+    damage = known_damage(archive.store, archive.cluster)
+    stored = StoredCluster([archive.store], archive.cluster, damaged=damage.parts)
     window = stored.window()
     newest = window.ranges[-1] if window.ranges else None
     origin = read_origin(archive.store, archive.cluster)
@@ -87,5 +85,5 @@ def summarize(archive: LogArchive) -> Summary:
         mode=None if origin is None else origin.mode,
         replaced_by=replaced_by,
         has_check_crashed=CrashNote(archive.store, archive.cluster).read(),
-        damaged=notes.names(Damage.FOUND),
+        damaged=damage.names,
     )

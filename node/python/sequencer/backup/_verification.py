@@ -3,7 +3,8 @@
 The archiver may merge and delete meanwhile. So an object that cannot be read counts only if it is still listed.
 
 Invariant: damage that a verification finds is noted in the store, where `doctor` and the archiver see it. A
-verification ends or accepts such a note only if the cluster has passed all its other checks in that store.
+verification ends or accepts such a note only if the cluster has passed all its other checks in that store. Only
+a cluster whose replacement stores its log there need not be restorable to its end: it can take no further snapshot.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -22,7 +23,7 @@ from sequencer.backup._keys import KeyUse, needed_start
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._log_parts import LogPart
 from sequencer.backup._manifests import short_hash
-from sequencer.backup._notes import Damage, DamageNotes, damage_name, read_cut
+from sequencer.backup._notes import Damage, DamageNotes, damage_name, known_damage, read_cut
 from sequencer.backup._origin import line_of
 from sequencer.backup._points import LogPoint
 from sequencer.backup._replacement import replacement_of
@@ -112,6 +113,11 @@ class Findings:
         self._accepted = {*accepted, *self._notes.names(Damage.ACCEPTED)}
         self._seen: list[str] = []
         self.has_failed = False
+
+    @property
+    def has_accepted(self) -> bool:
+        """Whether a person has given up one of the damaged objects."""
+        return not self._accepted.isdisjoint(self._seen)
 
     def is_accepted(self, name: str) -> bool:
         """Count an object as damaged, and return whether a person has given it up."""
@@ -210,6 +216,7 @@ def verify_log(
     warning, end = None, 0
     services: dict[int, str] = {}
     gaps: tuple[tuple[int, int], ...] = ()
+    of_latest: list[str] = []
     start = needed_start(archive.store, archive.cluster)
     with errors.noting():
         stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
@@ -220,7 +227,9 @@ def verify_log(
     # A damaged record keeps no copy from being restored.
     warnings = _Errors(*filter(None, [warning]))
     with warnings.noting():
-        replacement_of(archive.store, archive.cluster)
+        successor = replacement_of(archive.store, archive.cluster)
+        if successor is not None and LogArchive(archive.store, cluster=successor).has_log():
+            of_latest = [*errors.texts]
     with errors.noting():
         for fault in verify_fix_messages(archive.store, archive.cluster) if reads_fix else ():
             if fault.gap and fault.gap in ignored:
@@ -257,7 +266,9 @@ def verify_log(
         if first is not None and last is not None:
             on_progress(min(part.end, last.end) - first.first, last.end - first.first)
     store = str(archive.store.location)
-    warning = " ".join([*warnings.texts, *errors.accepted][:_SHOWN_MAX]) or None
+    if findings.has_accepted and errors.texts == of_latest:
+        errors.texts.clear()
+    warning = " ".join([*warnings.texts, *(() if errors.texts else errors.accepted)][:_SHOWN_MAX]) or None
     if errors.texts:
         findings.has_failed = True
         errors.texts[0] = f"The log of {archive.cluster} in {store}: {errors.texts[0]}"
@@ -265,6 +276,14 @@ def verify_log(
     return LogCheck(
         cluster=archive.cluster, store=store, error=errors.joined(), warning=warning, gaps=gaps, end=end
     )
+
+
+def with_known_gaps(check: LogCheck, store: ObjectStore) -> LogCheck:
+    """Count the parts as gaps whose damage is noted: accepted ones, and those of the cluster's ancestors."""
+    if check.error is not None or not (damaged := known_damage(store, check.cluster).parts):
+        return check
+    archive = LogArchive(store, cluster=check.cluster, damaged=damaged)
+    return msgspec.structs.replace(check, gaps=tuple(_gaps(list(archive.runs()), kept_from(archive))))
 
 
 def kept_from(archive: LogArchive) -> Position:

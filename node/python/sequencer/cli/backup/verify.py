@@ -179,7 +179,8 @@ def verify(
     if name is None:
         require_log(stores, selected, ((one.store, one.cluster) for one in found.logs))
     if output is Output.TEXT:
-        rest = f"Restorable logs: {len(found.logs)}." if name is None else "The log was not checked."
+        restorable = sum(one.end > 0 for one in found.logs)
+        rest = f"Restorable logs: {restorable}." if name is None else "The log was not checked."
         gaps = sum(len(one.gaps) for one in found.logs)
         print_text(f"Intact snapshots: {len(found.snapshots)}. {rest}{f' Gaps: {gaps}.' if gaps else ''}")
 
@@ -225,9 +226,13 @@ def _repair_advice(found: Verification, *, has_repaired: bool, has_accepted: boo
             "service snapshot",
             ("NAME",),
         ),
-        Step("If the cluster is gone, {command} shows the points that a restore can reach.", "backup status"),
+        Step(
+            "If the cluster is gone, first replace it from a point that {command} shows, and start the new archiver.",
+            "backup status",
+        ),
     )
-    steps = give_up if has_repaired else repair + give_up if has_accepted else repair
+    refusal = (Step("A loss is accepted only once its cluster has no other error."),)
+    steps = refusal * has_accepted + repair * (not has_repaired) + give_up * (has_repaired or has_accepted)
     return as_sentences(steps, spelling(""))
 
 
@@ -238,7 +243,8 @@ def _print_checks(found: Verification) -> None:
         elif copy.snapshot is not None:
             print_text(f"{copy.snapshot.name} at {copy.snapshot.position} in {copy.store}: intact")
     for log in found.logs:
-        result = log.error or f"The log of {log.cluster} in {log.store}: intact and restorable to {log.end}"
+        state = f"intact and restorable to {log.end}" if log.end else "replaced, and its end is given up"
+        result = log.error or f"The log of {log.cluster} in {log.store}: {state}"
         print_text(*result.split("\n"))
         if log.warning:
             print_note(log.warning)

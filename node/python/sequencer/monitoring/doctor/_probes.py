@@ -296,8 +296,7 @@ def _probe_store(
     from sequencer.backup import LogArchive, LogPoint, StoredCluster, log_archives, store_name
     from sequencer.backup._core_log import core_state_at
     from sequencer.backup._log_samples import LogSamples
-    from sequencer.backup._notes import CrashNote, Damage, DamageNotes
-    from sequencer.backup._origin import line_of
+    from sequencer.backup._notes import CrashNote, known_damage
     from sequencer.backup._replacement import holder_of
     from sequencer.object_store import ObjectStore
     from sequencer.object_store._bucket_errors import ColdObjectError
@@ -329,8 +328,7 @@ def _probe_store(
                     lack = problem_of(error)
             found = msgspec.structs.replace(found, is_restorable=is_restorable, lack=lack)
         has_check_crashed = CrashNote(store, connection.cluster).read()
-        line = (DamageNotes(store, one.cluster) for one in line_of(store, connection.cluster))
-        damaged = tuple(name for notes in line for name in notes.names(Damage.FOUND))
+        damaged = known_damage(store, connection.cluster).names
         replaced_by = holder_of(store, connection.cluster)
     except SequencerError as error:
         return msgspec.structs.replace(found, error=str(error))
