@@ -31,6 +31,7 @@ def broken_json(part: Part, before: Part) -> list[Break]:
 
 def _breaks(part: Part, before: Part) -> Iterator[Break]:
     deployed, routes = _by_route(before), _by_route(part)
+    added = sorted({*map(_without_answer, routes)} - deployed.keys())
     for route, olds in deployed.items():
         (schema, first), news = olds[0], routes.get(route)
         if news is None:
@@ -40,7 +41,7 @@ def _breaks(part: Part, before: Part) -> Iterator[Break]:
                     schema, "", f"{part} would no longer serve `{route}`", "Keep it beside the new one."
                 )
         elif first.version:
-            for other in sorted(routes.keys() - deployed.keys()):
+            for other in added:
                 if _hides(other, route):
                     text = f"`{other}` would take some of the requests to `{route}`"
                     yield Break(schema, "", text, "Give it a path that no value of a parameter can spell.")
@@ -51,9 +52,13 @@ def _breaks(part: Part, before: Part) -> Iterator[Break]:
                 yield from _answers(route, its, new, olds)
 
 
+def _without_answer(route: str) -> str:
+    return " ".join(route.split()[:2])
+
+
 def _hides(new: str, old: str) -> bool:
     """Return whether some path fits both routes, and the gateway would choose the new one."""
-    ours, theirs = (" ".join(one.split()[:2]).split("/") for one in (new, old))
+    ours, theirs = new.split("/"), old.split("/")
     return (
         len(ours) == len(theirs)
         and all(one == other or "{}" in (one, other) for one, other in zip(ours, theirs, strict=True))
@@ -115,8 +120,8 @@ def _requests(
                 "",
                 f"`{route}` would not upcast a request of version {old.version} whose names also fit version "
                 f"{new.version}",
-                "If a value gets another meaning or default, rename a required field outside of lists and dicts, or "
-                "give the new version another path.",
+                "If a value gets another meaning or default, rename a required field outside of the path, lists and "
+                "dicts, or give the new version another path.",
             )
 
 
