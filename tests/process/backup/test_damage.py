@@ -49,7 +49,14 @@ def test_damage_is_repaired_before_a_trim_and_fails_doctor_after_it(tmp_path):
         assert (done := site.run(accept)).returncode == 0, done.stdout
         assert site.run("sequencer backup verify").returncode == 0 and not failures(site)
 
-        site.lose("archiver", "replica", "node-1")
+        # Without the snapshot, a restore needs the log that was given up.
+        site.lose("archiver", "replica")
+        (services,) = tmp_path.glob("store/clusters/*/services")
+        hidden = services.rename(tmp_path / "hidden")
+        assert "store_not_restorable" in failures(site)
+        hidden.rename(services)
+
+        site.lose("node-1")
         site.configure_cluster(1)
         site.start_members("sequencer node --config node.toml --init --restore latest")
         site.wait_for_leader()

@@ -136,6 +136,8 @@ def test_the_loss_in_a_replaced_cluster_is_accepted_once_its_successor_is_stored
 
     end = store_first_part(stored, new)
     assert backup("verify", *accepted)[0] == ExitCode.FAILED, "the new cluster needs that log too"
+    assert backup("verify", "--cluster", OLD, *accepted)[0] == ExitCode.FAILED
+    assert json.loads(backup("status", "--cluster", new, "-o", "json")[1])[0]["damaged"]
 
     (tmp_path / "snapshot").write_bytes(b"service")
     stored.snapshots(cluster=new).save(
@@ -151,6 +153,8 @@ def test_the_loss_in_a_replaced_cluster_is_accepted_once_its_successor_is_stored
         (False, end),
     ]
     assert not status["damaged"]
+    advice = restore(backup, "far", "--cluster", new, "--at", end + 64)[1]
+    assert hole[0] in numbers_in(advice), "the points that a refusal names end at the gap"
 
 
 def test_the_status_of_a_restored_cluster_has_the_damage_in_the_log_that_it_inherits(backup, stored):

@@ -26,6 +26,7 @@ from sequencer._problems import Problem, Step, as_sentences, in_shell, problem_o
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress
 from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._notes import known_damage
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._readers import Reader, Readers, bases_of
 from sequencer.backup._window import RestorableRange, ServiceWindow, Window, WindowFinder
@@ -400,7 +401,11 @@ class StoredCluster:
 
     def _advice(self, upto: Position | None = None) -> str:
         try:
-            ranges = self.ranges(upto)
+            archives = [
+                LogArchive(store, cluster=self._cluster, damaged=known_damage(store, self._cluster).parts)
+                for store in self._stores
+            ]
+            ranges = WindowFinder(archives, self.end).ranges(self._readers, upto)
         except SequencerError as error:
             return f"The points that can be restored are unknown: {error}"
         if not ranges:

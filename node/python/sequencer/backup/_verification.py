@@ -4,11 +4,11 @@ The archiver may merge and delete meanwhile. So an object that cannot be read co
 
 Invariant: damage that a verification finds is noted in the store, where `doctor` and the archiver see it. A
 verification ends or accepts such a note only if the cluster has passed all its other checks in that store. Only
-a cluster whose replacement stores its log there need not be restorable to its end: it can take no further snapshot.
+a cluster whose successor can be restored there need not be restorable to its end: it can take no further snapshot.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import takewhile
 from typing import Final
@@ -216,7 +216,6 @@ def verify_log(
     warning, end = None, 0
     services: dict[int, str] = {}
     gaps: tuple[tuple[int, int], ...] = ()
-    of_latest: list[str] = []
     start = needed_start(archive.store, archive.cluster)
     with errors.noting():
         stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
@@ -224,12 +223,11 @@ def verify_log(
         latest = stored.state_at(LogPoint(), on_progress)
         services = {service: name for service, name, _ in latest.services() if name not in ignored}
         warning, end = stored.missing_end() or None, latest.position
+    of_latest = [*errors.texts]
     # A damaged record keeps no copy from being restored.
     warnings = _Errors(*filter(None, [warning]))
     with warnings.noting():
-        successor = replacement_of(archive.store, archive.cluster)
-        if successor is not None and LogArchive(archive.store, cluster=successor).has_log():
-            of_latest = [*errors.texts]
+        replacement_of(archive.store, archive.cluster)
     with errors.noting():
         for fault in verify_fix_messages(archive.store, archive.cluster) if reads_fix else ():
             if fault.gap and fault.gap in ignored:
@@ -266,7 +264,7 @@ def verify_log(
         if first is not None and last is not None:
             on_progress(min(part.end, last.end) - first.first, last.end - first.first)
     store = str(archive.store.location)
-    if findings.has_accepted and errors.texts == of_latest:
+    if of_latest and errors.texts == of_latest and findings.has_accepted and _is_succeeded(archive, ignored):
         errors.texts.clear()
     warning = " ".join([*warnings.texts, *(() if errors.texts else errors.accepted)][:_SHOWN_MAX]) or None
     if errors.texts:
@@ -276,6 +274,19 @@ def verify_log(
     return LogCheck(
         cluster=archive.cluster, store=store, error=errors.joined(), warning=warning, gaps=gaps, end=end
     )
+
+
+def _is_succeeded(archive: LogArchive, ignored: Collection[str]) -> bool:
+    """Return whether a cluster that has replaced this one, or its replacement, can be restored from the same store."""
+    store, cluster = archive.store, archive.cluster
+    with suppress(*_UNUSABLE):
+        while (successor := replacement_of(store, cluster)) is not None:
+            with suppress(*_UNUSABLE):
+                if LogArchive(store, cluster=successor).has_log():
+                    StoredCluster([store], successor, is_ignored=ignored.__contains__).state_at(LogPoint())
+                    return True
+            cluster = successor
+    return False
 
 
 def with_known_gaps(check: LogCheck, store: ObjectStore) -> LogCheck:

@@ -315,9 +315,13 @@ def _probe_store(
         # A listing needs neither the permission to read nor the key of an encrypted store.
         if (last := archive.last_part()) is not None:
             archive.fetch(last)
+        damage = known_damage(store, connection.cluster)
+        # Damage that is not accepted is a finding of its own.
+        if accepted := [] if damage.names else damage.parts:
+            runs = tuple(LogArchive(store, cluster=connection.cluster, damaged=accepted).runs()) or runs
         # The whole log is enough for a restore, if it can be read. Otherwise it depends on the snapshots.
         if (refusal := LogSamples(archive).refusal(*runs[-1])) or runs[-1][0] > 0:
-            stored, lack = StoredCluster([store], connection.cluster), None
+            stored, lack = StoredCluster([store], connection.cluster, damaged=accepted), None
             is_restorable = any(one.end >= runs[-1][1] for one in stored.ranges())
             if refusal or not is_restorable:
                 try:
@@ -328,7 +332,6 @@ def _probe_store(
                     lack = problem_of(error)
             found = msgspec.structs.replace(found, is_restorable=is_restorable, lack=lack)
         has_check_crashed = CrashNote(store, connection.cluster).read()
-        damaged = known_damage(store, connection.cluster).names
         replaced_by = holder_of(store, connection.cluster)
     except SequencerError as error:
         return msgspec.structs.replace(found, error=str(error))
@@ -337,7 +340,7 @@ def _probe_store(
         name=store_name(store),
         runs=runs,
         has_check_crashed=has_check_crashed,
-        damaged=damaged,
+        damaged=damage.names,
         replaced_by=replaced_by,
     )
     end = found.runs[-1][1]
