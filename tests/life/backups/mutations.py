@@ -54,7 +54,7 @@ MUTATIONS = {
         hint=-14,
     ),
     "trim-trusts-the-hold": Mutation(always(True), hint=-49),
-    "busy-copy-never-finds-a-state": Mutation(returns(False), hint=-19),
+    "busy-copy-never-finds-a-state": Mutation(returns(False), hint=4),
     "parts-are-never-merged": Mutation(returns(False), hint=-7),
     "restored-cluster-keeps-merged-parts": Mutation(always(False), hint=-23),
     # A state of lost log goes on.
@@ -64,7 +64,7 @@ MUTATIONS = {
     "replica-runs-on-in-another-log": Mutation(returns(None), hint=-28),
     # A replica does not come back.
     "archive-is-opened-at-position-0": Mutation(
-        replace("bridge(start, position(_))", "bridge(start, position(0))"), hint=-3
+        replace("bridge(start, position(_))", "bridge(start, position(0))"), hint=170
     ),
     "new-service-reads-the-whole-archive": Mutation(always(True), hint=-18),
     "replica-waits-before-each-part": Mutation(always(False, 2), hint=-6),
@@ -88,8 +88,8 @@ MUTATIONS = {
     "verify-reads-only-snapshots": Mutation(
         returns([]),
         replace(
-            "check(a=cluster, b=store, error=_, warning=_, c=_)",
-            "check(a=cluster, b=store, error=None, warning=None)",
+            "check(a=cluster, b=store, error=_, warning=_, c=_, d=_)",
+            "check(a=cluster, b=store, error=None, warning=None, d=end)",
         ),
         hint=-16,
     ),

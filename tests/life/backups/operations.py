@@ -84,6 +84,12 @@ class Operations(Restores):
         if main.is_archiving and set(away) <= set(skipped):
             require(self.ground.run(2.0, is_open), "a healthy site comes back", f"{main} stays fenced")
         elif not self.ground.run(4.0, is_open):
+            # A store that has just returned may have nothing of the cluster. The command then advises to skip it.
+            own = f"clusters/{main.uuid}/"
+            new = [
+                url for url in main.stores if not any(it.startswith(own) for it in self.stores[url].objects)
+            ]
+            away = list(dict.fromkeys((*away, *new)))
             given = [word for url in main.stores if url not in away for word in ("--store", url)]
             given += [word for url in away for word in ("--skip-store", url)]
             result = self.command("backup", "activate", *given, *main.flags)

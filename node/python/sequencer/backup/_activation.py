@@ -69,7 +69,7 @@ class StoredActivation:
             if not is_among(store, left_out) and not any(store.scan(f"clusters/{cluster}")):
                 raise ConfigError(
                     f"There is nothing of cluster {cluster} in {store.location}. Name its stores with --store. "
-                    "If this is one of them, check that its disk is mounted; if it is lost, name it with --skip-store.",
+                    "If this is one of them, check that its disk is mounted; if it is lost or new, add --skip-store.",
                     path="store",
                 )
         last = last_state(stores, cluster)
