@@ -130,7 +130,9 @@ class History:
         cluster.put_disk({one.name: one.read_bytes() for one in (directory / "log").iterdir()}, config)
         self.site.requester = cluster.requester = Requester(cluster.connect(), f"restore {self._restores}")
         self.books.position = cluster.status().retention.restores[-1].start
-        self.site.start_version(broker(*self.books.rules[version]), version)
+        for index in range(2):
+            self.site.start(broker(*self.books.rules[version]), 10 * version + index)
+        self._wait_for_replicas()
         self.counts["restores"] += 1
         self._audit()
 
@@ -207,6 +209,11 @@ class History:
             self.site.service.repair(accept=consents, **options)
         except SequencerError as error:
             self.story.tell(error)
+            if "by a rollback if it has halted" in str(error) and self._halt() is not None:
+                self.counts["halts that need a rollback first"] += 1
+                self._switch_to(options["version"])
+                self.repair(None, "")
+                return
             may_fail = (
                 isinstance(error, SwitchVoidError | UnmetConditionsError) or meanwhile == "restarts_node"
             )

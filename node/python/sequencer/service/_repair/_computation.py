@@ -452,7 +452,8 @@ class Computation:
         # fault: repair-leaves-a-wrong-output-to-handle
         elif track.has_wrong_inputs:
             place = place._replace(
-                problem="the service has yet to handle an output of its own with wrong values; let it go on first"
+                problem="the service has yet to handle an output of its own with wrong values; let it go on first, "
+                "by a rollback if it has halted"
             )
         if self._exported == (at, place):
             return None
