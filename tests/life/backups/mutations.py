@@ -88,8 +88,8 @@ MUTATIONS = {
     "verify-reads-only-snapshots": Mutation(
         returns([]),
         replace(
-            "check(a=cluster, b=store, error=_, warning=_, c=_, d=_)",
-            "check(a=cluster, b=store, error=None, warning=None, d=end)",
+            "check(a=cluster, b=store, error=_, warning=_, c=_, d=last)",
+            "check(a=cluster, b=store, error=None, warning=None, d=last)",
         ),
         hint=-16,
     ),
