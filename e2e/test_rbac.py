@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
+import turns
 import yaml
 
 from e2e.cluster import Kubectl
@@ -44,7 +45,9 @@ def test_the_operator_writes_no_object_again_and_again(requests: list[dict[str, 
     assert 0 < max(applied.values()) <= 30, applied.most_common(3)
 
 
-def test_the_operator_has_only_the_permissions_that_it_uses(requests: list[dict[str, Any]]) -> None:
+def test_the_operator_has_only_the_permissions_that_it_uses(
+    requests: list[dict[str, Any]], pytestconfig
+) -> None:
     seen = set()
     for event in requests:
         target = event["objectRef"]
@@ -63,4 +66,6 @@ def test_the_operator_has_only_the_permissions_that_it_uses(requests: list[dict[
     }
     unseen = {(resource, verb) for resource, verbs in UNSEEN.items() for verb in verbs.split()}
     assert seen - granted == set()
+    if pytestconfig.getoption("turn") != turns.WHOLE:
+        pytest.skip("all requests were permitted, but only all turns together show an unused permission")
     assert granted - seen - unseen == set()
