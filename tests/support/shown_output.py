@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import textwrap
+import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -176,13 +177,18 @@ def run_shell(
     variables: Mapping[str, str] | None = None,
     limit_s: float = 2 * WAIT_S,
 ) -> str:
-    """Run commands, end the processes that they leave behind, and return their output."""
+    """Run commands, end the processes that they leave behind, and return their output.
+
+    `limit_s` holds for each line, so that a long section needs no faster host than a short one.
+    """
     paths = os.pathsep.join((str(Path(sys.executable).parent), os.environ["PATH"]))
     # The output goes to a file: background processes of the commands would keep a pipe open.
     output = directory / "printed"
-    with output.open("wb") as file:
+    lines, reached = os.pipe()
+    with output.open("wb") as file, open(reached, "wb"):
         shell = subprocess.Popen(
-            ["bash", "-euc", script],
+            ["bash", "-euc", f"trap 'echo $LINENO >&{reached}' DEBUG; {script}"],
+            pass_fds=[reached],
             cwd=directory,
             stdin=subprocess.PIPE,
             stdout=file,
@@ -191,17 +197,31 @@ def run_shell(
             start_new_session=True,
         )
     try:
-        # After the time limit, the assertion below shows how far the commands have come.
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            shell.communicate(typed, limit_s)
+        line = _follow(shell, typed, lines, limit_s)
     finally:
         # The nodes exit together with `sequencer dev`.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)
         shell.wait()
+        os.close(lines)
     printed = output.read_text(encoding="utf-8")
-    assert shell.returncode == exit_code, (shell.returncode, printed, logs_in(directory))
+    command = script.splitlines()[line - 1 : line]
+    assert shell.returncode == exit_code, (shell.returncode, command, printed, logs_in(directory))
     return printed
+
+
+def _follow(shell: subprocess.Popen[bytes], typed: bytes, lines: int, limit_s: float) -> int:
+    """Wait until the shell ends, or reaches no later line within the limit; return the last one that it has reached."""
+    os.set_blocking(lines, False)
+    line, reached_s = 0, time.monotonic()
+    while shell.returncode is None and time.monotonic() - reached_s < limit_s:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.communicate(typed, 1)
+        typed = b""
+        with contextlib.suppress(BlockingIOError):
+            if (latest := max(map(int, os.read(lines, 1 << 16).split()), default=0)) > line:
+                line, reached_s = latest, time.monotonic()
+    return line
 
 
 def logs_in(directory: Path) -> str:
