@@ -47,12 +47,12 @@ class BackupFacts:
     trouble: str
     """Why the log is not copied to a store; otherwise empty."""
     obstacle: str = ""
-    """A store from which none can, with the reason and the next step. Releases up to 0.2.0 do not say it."""
+    """A store from which none can, with the reason and the next step."""
     snapshots: tuple[StoredSnapshot, ...]
     stores: tuple[str, ...] = ()
     """Names of its stores."""
     window: Window | None = None
-    """None before the first check, and for releases up to 0.2.0."""
+    """None before the first check."""
     services: tuple[StoredService, ...] = ()
 
 

@@ -281,12 +281,20 @@ def _is_succeeded(archive: LogArchive, ignored: Collection[str]) -> bool:
     store, cluster = archive.store, archive.cluster
     with suppress(*_UNUSABLE):
         while (successor := replacement_of(store, cluster)) is not None:
-            with suppress(*_UNUSABLE):
-                if LogArchive(store, cluster=successor).has_log():
-                    StoredCluster([store], successor, is_ignored=ignored.__contains__).state_at(LogPoint())
-                    return True
+            if _can_be_restored(LogArchive(store, cluster=successor), ignored):
+                return True
             cluster = successor
     return False
+
+
+def _can_be_restored(archive: LogArchive, ignored: Collection[str]) -> bool:
+    try:
+        if not archive.has_log():
+            return False
+        StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__).state_at(LogPoint())
+    except _UNUSABLE:
+        return False
+    return True
 
 
 def with_known_gaps(check: LogCheck, store: ObjectStore) -> LogCheck:

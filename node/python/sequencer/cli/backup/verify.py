@@ -37,6 +37,19 @@ from sequencer.errors import FailedError, SequencerError
 if TYPE_CHECKING:
     from sequencer.backup import BackupStores, RestorableRange, ServiceWindow, Summary, Verification
 
+_GIVE_UP = (
+    Step(
+        "If no copy of a damaged object exists, run {command} for each service, and then add --accept with the name "
+        "in brackets.",
+        "service snapshot",
+        ("NAME",),
+    ),
+    Step(
+        "If the cluster is gone, first replace it from a point that {command} shows, and start the new archiver.",
+        "backup status",
+    ),
+)
+
 
 def status(options: ConnectionOptions, output: ItemsOption = Output.TEXT) -> None:
     """Show the positions and times to which each stored cluster, and each of its services, can be restored.
@@ -218,21 +231,13 @@ def _repair(options: ConnectionOptions, stores: BackupStores, cluster: str | Non
 def _repair_advice(found: Verification, *, has_repaired: bool, has_accepted: bool) -> str:
     if not any([one.error for one in found.snapshots] + [one.error for one in found.logs]):
         return ""
-    repair = (Step("Before you delete anything, try --repair, with a --store for each store."),)
-    give_up = (
-        Step(
-            "If no copy of a damaged object exists, run {command} for each service, and then add --accept with the "
-            "name in brackets.",
-            "service snapshot",
-            ("NAME",),
-        ),
-        Step(
-            "If the cluster is gone, first replace it from a point that {command} shows, and start the new archiver.",
-            "backup status",
-        ),
-    )
-    refusal = (Step("A loss is accepted only once its cluster has no other error."),)
-    steps = refusal * has_accepted + repair * (not has_repaired) + give_up * (has_repaired or has_accepted)
+    steps = []
+    if has_accepted:
+        steps.append(Step("A loss is accepted only once its cluster has no other error."))
+    if not has_repaired:
+        steps.append(Step("Before you delete anything, try --repair, with a --store for each store."))
+    if has_repaired or has_accepted:
+        steps += _GIVE_UP
     return as_sentences(steps, spelling(""))
 
 
