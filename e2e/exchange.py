@@ -245,7 +245,7 @@ class Exchange:
             "envFrom": [{"secretRef": {"name": storage.backup["credentialsSecret"]}}],
             "volumeMounts": [{"name": "log", "mountPath": "/log"}],
         }
-        fetch = ["sequencer", "backup", "fetch", "--from", cluster, "--into", "/log/fetched"]
+        fetch = ["sequencer", "backup", "fetch", "--cluster", cluster, "--into", "/log/fetched"]
         audit = ["python", "-m", "exchange.audit", "--log", "/log/fetched", "--output", "json"]
         return self._run_audit(
             {

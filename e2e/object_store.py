@@ -47,8 +47,8 @@ class ObjectStorage:
 
         def look() -> bool:
             pod = f"{cluster}-backup-0"
-            said = namespace.run("exec", pod, "--", "sequencer", "backup", "ranges", "--output", "json")
-            return max((one["to"] for one in json.loads(said)), default=0) >= end
+            said = namespace.run("exec", pod, "--", "sequencer", "backup", "status", "--output", "json")
+            return any(one["log_end"] >= end for one in json.loads(said))
 
         until(
             f"the log of {cluster} is stored",

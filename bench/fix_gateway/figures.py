@@ -39,7 +39,7 @@ def venue_for(count: int, *, has_lifeline: bool = True, timing: Timing | None = 
         timing: Timing of the nodes; by default their own. The takeover timeout is the shortest that it allows.
     """
     timing = timing or Timing()
-    options = ("--timeout", str(4 * timing.election_timeout_ms / 1000))
+    options = ("--takeover-after", str(4 * timing.election_timeout_ms / 1000))
     change = partial(msgspec.structs.replace, timing=timing)
     with (
         tempfile.TemporaryDirectory(prefix="bench-fix-") as name,

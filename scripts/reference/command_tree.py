@@ -42,8 +42,8 @@ class Command(NamedTuple):
 
     @property
     def parameters(self) -> list[Any]:
-        """The visible arguments and options."""
-        return [one for one in self.parser.params if not one.hidden]
+        """The arguments and options."""
+        return list(self.parser.params)
 
     def value_name(self, parameter: Any) -> str:  # noqa: ANN401  # `typer` does not export the class
         """Return what the help calls the value of an option, such as `SECONDS`; empty for a switch."""
@@ -57,14 +57,11 @@ def root(program: str) -> Any:  # noqa: ANN401  # `typer` does not export the cl
 
 
 def commands(program: str) -> list[Command]:
-    """Return the visible commands of a program, in the order of its help."""
+    """Return the commands of a program, in the order of its help."""
 
     def walk(group: Any, path: str) -> Iterator[Command]:  # noqa: ANN401  # as above
         for name, inner in group.commands.items():
-            if not inner.hidden:
-                is_group = hasattr(inner, "commands")
-                yield from (
-                    walk(inner, f"{path}{name} ") if is_group else [Command(program, path + name, inner)]
-                )
+            is_group = hasattr(inner, "commands")
+            yield from (walk(inner, f"{path}{name} ") if is_group else [Command(program, path + name, inner)])
 
     return list(walk(root(program), ""))

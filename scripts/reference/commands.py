@@ -7,9 +7,8 @@ from typing import Any
 
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG, ExitCode
-from sequencer.cli.old_spellings import old_spellings
 
-from reference.command_tree import APPS, PLUGIN, PROGRAM, Command, commands, root
+from reference.command_tree import PLUGIN, PROGRAM, Command, commands, root
 from reference.markdown import anchor, code, page, prose, table
 from reference.source import find, members
 
@@ -24,8 +23,6 @@ _INTRODUCTION = """\
 _CONNECTION_TEXT = """\
 Every command that talks to a cluster takes these options. [Connect to a cluster](../guides/connect.md) explains how
 flags, [variables](environment.md) and profiles combine."""
-_OLD_TEXT = """\
-The spellings of earlier releases still work, with their earlier meaning. The help does not show them."""
 _PLUGIN_TEXT = """\
 [The guide](../../guides/kubectl.md) explains how to install the plugin, and which rights it needs. Its
 [exit codes](../commands.md#exit-codes) are those of `sequencer`. Every command takes these options:"""
@@ -53,7 +50,6 @@ def pages() -> dict[str, str]:
 def _overview() -> str:
     status = next(command for command in commands(PROGRAM) if command.path == "status")
     (codes,) = find(ExitCode.__module__, ExitCode.__name__)
-    old = [(code(was), code(now)) for name, make in APPS.items() for was, now in old_spellings(make(), name)]
     return page(
         "Commands",
         _SOURCE,
@@ -64,9 +60,6 @@ def _overview() -> str:
         _options(status, [one for one in status.parameters if one.name in _CONNECTION]),
         "## Exit codes",
         table(("code", "meaning"), [(str(ExitCode[one.name].value), one.text) for one in members(codes)]),
-        "## Old spellings",
-        _OLD_TEXT,
-        table(("old", "present"), old),
     )
 
 

@@ -28,8 +28,8 @@ LOCAL = {
     *("token", "profile list", "profile show", "profile use", "profile delete"),
 }
 """Commands that talk to no cluster. Every other one needs the connection options."""
-ABOUT_OLD_SPELLINGS = ("CHANGELOG.md", "docs/reference/commands", "docs/decisions/")
-"""Pages that name old spellings on purpose. The examples in the reference are those of the help."""
+UNCHECKED = ("CHANGELOG.md", "docs/reference/commands")
+"""The changelog names commands of earlier releases, and the examples in the reference are those of the help."""
 
 
 def tracked(*patterns):
@@ -55,8 +55,6 @@ def faults(names, find):
         ("sequencer status now", "unexpected now"),
         ("sequencer trim soon", "integer"),
         ("sequencer trim", "floor is missing"),
-        ("sequencer leader transfer --to 2", "--to is an old spelling"),
-        ("sequencer backup log", "log is an old spelling"),
         ("kubectl sequencer doctor --node a:1", "No such option"),
     ],
 )
@@ -73,8 +71,9 @@ def test_each_command_has_an_example_of_itself_that_parses():
         assert command.program == PROGRAM or not re.search(r" -n \d", line), line
 
 
-def test_the_command_in_the_pod_of_an_http_gateway_parses():
-    words = [re.sub(r"\$\(\w+\)", "1", one) for one in arguments(facts_of(OLD | {"kind": "Http"}))]
+@pytest.mark.parametrize("kind", ["Machine", "Gateway", "Reader", "Http"])
+def test_the_command_in_the_pod_of_a_program_parses(kind):
+    words = [re.sub(r"\$\(\w+\)", "1", one) for one in arguments(facts_of(OLD | {"kind": kind}))]
     assert not fault(shlex.join(words), is_whole=True)
 
 
@@ -83,7 +82,7 @@ def test_each_argument_and_option_has_a_help_text():
 
 
 def test_the_commands_in_the_pages_parse():
-    pages = [name for name in tracked("*.md") if not name.startswith(ABOUT_OLD_SPELLINGS)]
+    pages = [name for name in tracked("*.md") if not name.startswith(UNCHECKED)]
     wrong, count = faults(pages, in_page)
     assert not wrong, wrong
     assert count > 200
@@ -98,7 +97,6 @@ def test_the_commands_in_the_pages_parse():
     ids=["python", "other"],
 )
 def test_the_commands_that_the_source_recommends_parse(patterns, find):
-    # The operator lists the arguments of its pods word by word, so their old spellings are not found here.
     wrong, count = faults(tracked(*patterns), find)
     assert not wrong, wrong
     assert count > 5

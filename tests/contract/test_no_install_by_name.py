@@ -7,7 +7,6 @@ Input: every text file of the repository, the texts in its Python sources, and a
 import ast
 import re
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
@@ -118,19 +117,9 @@ def test_no_instruction_and_no_module_relies_on_the_foreign_name(files):
     shipped = [
         path
         for path in files
-        if not {"tests", "decisions", "CHANGELOG.md", "_released_name.py"} & set(path.relative_to(ROOT).parts)
+        if not {"tests", "decisions", "CHANGELOG.md"} & set(path.relative_to(ROOT).parts)
     ]
     assert not [path for path in shipped if old.search(path.read_bytes())]
-
-
-def test_a_released_program_finds_its_distribution_and_no_list_has_the_foreign_name():
-    program = """
-import importlib.metadata as installed, sequencer
-assert installed.version("sequencer") == installed.version("sequencer-node")
-assert "sequencer" not in [one.name for one in installed.distributions()]
-assert not list(installed.distributions(name="sequencer", path=[]))
-"""
-    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_a_new_project_does_not_install_by_name(tmp_path):

@@ -77,17 +77,27 @@ class Store:
     def verify(self, build: Build, clusters: list[str]) -> None:
         """Check that a build finds everything intact, and that its drill of each cluster reproduces the log."""
         assert SERVICE in run(build, "backup", "verify", *self.option)
-        ranges = json.loads(run(build, "backup", "ranges", "--verify", *self.option, "-o", "json"))
-        assert sorted(one["cluster"] for one in ranges) == sorted(clusters), "one range for each cluster"
+        found = json.loads(run(build, "backup", "status", *self.option, "-o", "json"))
+        ranges = sorted(one["cluster"] for one in found for _ in one["stored"])
+        assert ranges == sorted(clusters), "one range for each cluster"
         for cluster in clusters:
-            options = ("--service", SERVICE, "--from", cluster, *second_version(), *self.option, "-o", "json")
+            options = (
+                "--service",
+                SERVICE,
+                "--cluster",
+                cluster,
+                *second_version(),
+                *self.option,
+                "-o",
+                "json",
+            )
             drill = json.loads(run(build, "backup", "drill", "released.bank:FeeBank", *options))
             assert drill["is_equal"] and drill["outputs"] and drill["digests"], drill
 
     def restore(self, build: Build, source: str, directory: Path) -> None:
         """Write the members of a cluster that replaces the cluster `source`."""
         replace = ("--replace", "--assume-dead", "--wait", "0")
-        words = ["backup", "restore", "--from", source, "--into", str(directory), *replace, *self.option]
+        words = ["backup", "restore", "--cluster", source, "--into", str(directory), *replace, *self.option]
         if (done := run_command(build, words)).returncode != ExitCode.OK:
             # Since cluster version 4, the log names the store. An unpacked one is a copy, so the advice applies.
             advice = re.search(r"--skip-store (file:\S*\w)", done.stderr)

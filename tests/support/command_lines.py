@@ -73,13 +73,13 @@ def in_python(source: str) -> Iterator[Mention]:
             text = node.value
         else:
             continue
-        if "sequencer " in text and "old spelling" not in text:
+        if "sequencer " in text:
             is_bare = re.match(_START, text) and "`" not in text
             yield from in_prose(f"`{prefix}{text}`" if is_bare else text, node.lineno)
 
 
 def fault(command: str, *, is_whole: bool) -> str:
-    """Return what is wrong with a command line; empty if the parser takes it and it has no old spelling.
+    """Return what is wrong with a command line; empty if the parser takes it.
 
     Values that are placeholders, such as `POSITION` or `$at`, are not checked, and files need not exist.
     """
@@ -95,8 +95,6 @@ def fault(command: str, *, is_whole: bool) -> str:
         else:
             return f"there is no command {words[0]}"
         parser = parser.commands[name]
-        if parser.hidden:
-            return f"{name} is an old spelling"
     if not is_whole and words and words[-1] in _flags_with_values(parser):
         words.append(_UNKNOWN)
     context = typer.Context(parser, help_option_names=["-h", "--help"])
@@ -107,8 +105,6 @@ def fault(command: str, *, is_whole: bool) -> str:
             if one not in given or value in (None, ()):
                 if one.required and is_whole and "help" not in values:
                     return f"{one.opts[0]} is missing"
-            elif one.hidden:
-                return f"{one.opts[0]} is an old spelling"
             elif not (
                 one.is_eager
                 or _PLACEHOLDER.search(str(value))

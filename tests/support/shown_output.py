@@ -185,7 +185,7 @@ def run_shell(
     # The output goes to a file: background processes of the commands would keep a pipe open.
     output = directory / "printed"
     lines, reached = os.pipe()
-    with output.open("wb") as file, open(reached, "wb"):
+    with output.open("wb") as file, os.fdopen(reached, "wb"):
         shell = subprocess.Popen(
             ["bash", "-euc", f"trap 'echo $LINENO >&{reached}' DEBUG; {script}"],
             pass_fds=[reached],

@@ -64,7 +64,16 @@ def gateway(
         f"gateway {name}",
         [
             *("sequencer.cli", "gateway", "exchange.ws.gateway:WsGateway", "--dir", str(directory)),
-            *("--group", "exchange", "--name", name, "--public", url(port), "--timeout", str(TIMEOUT_S)),
+            *(
+                "--group",
+                "exchange",
+                "--name",
+                name,
+                "--public",
+                url(port),
+                "--takeover-after",
+                str(TIMEOUT_S),
+            ),
             *("--config", str(config), "--stop-with-stdin", *options),
         ],
         directory / f"gateway-{name}.log",

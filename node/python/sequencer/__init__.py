@@ -9,7 +9,6 @@ subpackage has one purpose: clients, state machines, gateways or replay, for exa
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from sequencer import _released_name
 from sequencer.errors import CorruptionError, RejectedError, SequencerError, TooLargeError, UnsupportedError
 from sequencer.types import FrameKind, NodeId, Position, Term
 
@@ -68,8 +67,6 @@ __all__ = [
     "upcast",
     "validates",
 ]
-
-_released_name.answer_to_released_name()
 
 if not TYPE_CHECKING:
     # Every process imports this package, and a node needs none of these subpackages.

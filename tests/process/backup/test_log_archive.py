@@ -100,11 +100,12 @@ def test_a_replica_computes_its_state_from_stored_log_that_the_cluster_has_trimm
         assert holder is not None
         assert holder.kind == "service", "without a copy, the service needs the log again"
     assert asker.of(FrameKind.DIVERGENCE_REPORT) == []
-    listed = sequencer_here("backup", "ranges", "--verify", "--store", s3.url, "-o", "json")
-    assert listed.returncode == ExitCode.OK, listed.stderr
-    (found,) = json.loads(listed.stdout)
-    assert (found["cluster"], found["from"]) == (cluster.name, 0)
-    assert found["to"] >= asker.answers[-1][1].end
+    verified = sequencer_here("backup", "verify", "--store", s3.url)
+    assert verified.returncode == ExitCode.OK, verified.stderr
+    (found,) = json.loads(sequencer_here("backup", "status", "--store", s3.url, "-o", "json").stdout)
+    ((start, end),) = found["stored"]
+    assert (found["cluster"], start) == (cluster.name, 0)
+    assert end >= asker.answers[-1][1].end
 
 
 def test_a_log_that_was_trimmed_before_its_first_copy_can_be_restored(cluster: Cluster, s3: S3Server) -> None:

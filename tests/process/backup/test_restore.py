@@ -42,7 +42,7 @@ def test_a_lost_cluster_continues_from_the_store(
     assert all(path.read_bytes().startswith(b"SQSEALED") for path in s3.objects("*.*"))
     shutil.rmtree(tmp_path / "old")
 
-    options = ("--init", "--restore", "latest", "--restore-from", old.name, *store)
+    options = ("--init", "--restore", "latest", "--restore-cluster", old.name, *store)
     with Cluster(tmp_path / "new", limits=limits, options=options) as new:
         again = Asker(new, "kept", asker)
         with ReplicaProcess(new, "kept", 1, *store) as replica:

@@ -76,7 +76,7 @@ def test_a_reader_may_leave(arguments: list[str], log: Path, unread: int) -> Non
 
 
 def test_a_reader_may_leave_a_process_without_buffers(log: Path, unread: int) -> None:
-    result = run("log", "tail", log, stdout=unread, environment={"PYTHONUNBUFFERED": "1"})
+    result = run("log", "tail", "--log", log, stdout=unread, environment={"PYTHONUNBUFFERED": "1"})
     assert (result.returncode, result.stderr) == (ExitCode.OK, NOTE)
 
 
@@ -98,20 +98,20 @@ def test_a_reader_of_the_example_may_leave(unread: int) -> None:
 
 
 def test_a_failure_is_one_whoever_reads(tmp_path: Path, unread: int) -> None:
-    result = run("log", "dump", tmp_path, stdout=unread)
+    result = run("log", "dump", "--log", tmp_path, stdout=unread)
     assert result.returncode == ExitCode.FAILED
     expect(result.stderr.decode())
 
 
 def test_lost_diagnostics_do_not_matter(tmp_path: Path, unread: int) -> None:
-    command = [sys.executable, "-m", "sequencer.cli", "log", "dump", str(tmp_path)]
+    command = [sys.executable, "-m", "sequencer.cli", "log", "dump", "--log", str(tmp_path)]
     result = subprocess.run(command, stderr=unread, stdout=unread, check=False, timeout=WAIT_S)
     assert result.returncode == ExitCode.FAILED
 
 
 def test_lost_output_is_a_failure(log: Path) -> None:
     with Path("/dev/full").open("wb") as full:
-        result = run("log", "dump", log, stdout=full)
+        result = run("log", "dump", "--log", log, stdout=full)
     assert result.returncode == ExitCode.FAILED
     expect(result.stderr.replace(NOTE, b"").decode())
 
@@ -123,18 +123,18 @@ def test_a_command_needs_no_standard_output(log: Path) -> None:
 
 
 def test_what_the_encoding_lacks_is_escaped(log: Path) -> None:
-    result = run("log", "dump", log, "-n", "2", environment=LATIN_1)
+    result = run("log", "dump", "--log", log, "-n", "2", environment=LATIN_1)
     assert result.returncode == ExitCode.OK, result.stderr.decode()
     assert r"5 \u20ac für Zoë" in result.stdout.decode("iso-8859-1")
 
 
 def test_json_is_utf_8_in_any_locale(log: Path) -> None:
-    result = run("log", "dump", log, "-n", "2", "-o", "json", environment=LATIN_1)
+    result = run("log", "dump", "--log", log, "-n", "2", "-o", "json", environment=LATIN_1)
     assert json.loads(result.stdout.splitlines()[1])["text"] == PRICE
 
 
 def test_messages_about_errors_are_escaped_too(tmp_path: Path) -> None:
-    result = run("log", "dump", tmp_path / "€", environment=LATIN_1)
+    result = run("log", "dump", "--log", tmp_path / "€", environment=LATIN_1)
     assert result.returncode == ExitCode.FAILED
     assert rb"\u20ac" in result.stderr
 

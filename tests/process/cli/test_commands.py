@@ -118,7 +118,7 @@ def test_whoever_reads_may_have_seen_enough(cluster: DevCluster) -> None:
         session.publish_many(b"%d" % number for number in range(10_000))
     for command in (
         ["subscribe", "--no-follow", "--dir", str(cluster.directory)],
-        ["log", "dump", str(cluster.directory / "node-1")],
+        ["log", "dump", "--log", str(cluster.directory / "node-1")],
     ):
         with subprocess.Popen(
             [sys.executable, "-m", "sequencer.cli", *command],
@@ -176,7 +176,7 @@ def test_the_log_of_a_node_that_runs_verifies(cluster: DevCluster) -> None:
 
             def look(directory: Path = directory) -> str | None:
                 dumped = sequencer_here(
-                    "log", "dump", directory, "--from", str(position), "--count", "1", "-o", "json"
+                    "log", "dump", "--log", directory, "--from", str(position), "--count", "1", "-o", "json"
                 )
                 return dumped.stdout or None
 
@@ -184,4 +184,4 @@ def test_the_log_of_a_node_that_runs_verifies(cluster: DevCluster) -> None:
             verified = sequencer_here("log", "verify", directory, "-o", "json")
             assert verified.returncode == 0, verified.stderr
             assert json.loads(verified.stdout)["health"] == "clean"
-            assert sequencer_here("log", "tail", directory).returncode == 0
+            assert sequencer_here("log", "tail", "--log", directory).returncode == 0

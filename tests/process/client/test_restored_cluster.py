@@ -15,7 +15,7 @@ from support.processes.dev_cluster import WAIT_S, running, sequencer_here, wait_
 
 
 def copied_end(cluster):
-    shown = sequencer_here("backup", "show", "-o", "json", "--dir", cluster.directory)
+    shown = sequencer_here("backup", "status", "-o", "json", "--dir", cluster.directory)
     return max((one["end"] for one in json.loads(shown.stdout or "[]")), default=0)
 
 
@@ -24,7 +24,17 @@ def test_both_clients_read_the_log_from_before_the_restore(tmp_path):
     with running(old, "--nodes", "1") as cluster:
         with Client.from_directory(old) as client, client.open_session("before") as session:
             position = session.publish(b"before")
-        command = [sys.executable, "-m", "sequencer.cli", "backup", "log", "--delay", "0.1", "--dir", old]
+        command = [
+            sys.executable,
+            "-m",
+            "sequencer.cli",
+            "backup",
+            "archiver",
+            "--delay",
+            "0.1",
+            "--dir",
+            old,
+        ]
         with subprocess.Popen(command) as copy:
             try:
                 wait_for(lambda: copied_end(cluster) > position or None, "the copy")

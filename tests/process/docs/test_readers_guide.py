@@ -111,7 +111,7 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
             with instance("c", state="warm"):
                 second.kill()
                 transfer(cluster, "taken-over")
-                with process("backup", "log", "--delay", "0.1"):
+                with process("backup", "archiver", "--delay", "0.1"):
                     cursor = reader(cluster, "journal")["status"]["cursor"]
                     wait_for(lambda: stored_end(cluster) > cursor or None, "the backup")
     assert len(list(Path("outbox").iterdir())) == 4
@@ -135,6 +135,6 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
 
 def stored_end(cluster):
     return max(
-        (one["end"] for one in json.loads(cluster.run("backup", "show", "-o", "json").stdout or "[]")),
+        (one["end"] for one in json.loads(cluster.run("backup", "status", "-o", "json").stdout or "[]")),
         default=0,
     )

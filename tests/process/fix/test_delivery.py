@@ -21,7 +21,7 @@ def venue(tmp_path_factory):
         confirm_every_s=1,
     )
     with run_venue(
-        tmp_path_factory.mktemp("delivery"), parties, nodes=1, options=("--timeout", "60")
+        tmp_path_factory.mktemp("delivery"), parties, nodes=1, options=("--takeover-after", "60")
     ) as running:
         yield running
 

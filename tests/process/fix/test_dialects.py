@@ -44,7 +44,7 @@ def venue(tmp_path_factory):
     parties = counterparties(*(Terms(name.upper()) for name in SETTINGS), **UNTIMED)
     parties = {name: one | SETTINGS[name] for name, one in parties.items()}
     with run_venue(
-        tmp_path_factory.mktemp("dialects"), parties, nodes=1, options=("--timeout", "60")
+        tmp_path_factory.mktemp("dialects"), parties, nodes=1, options=("--takeover-after", "60")
     ) as running:
         yield running
 

@@ -11,7 +11,7 @@ from support.processes.dev_cluster import wait_for
 
 
 def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
-    options = ["--timeout", "60"]
+    options = ["--takeover-after", "60"]
     with run_venue(tmp_path, counterparties(Terms("ACME")), nodes=1, names=("a",), options=options) as venue:
         healthy = venue.active()
         wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")

@@ -10,7 +10,7 @@ from support.fix.venue import UNTIMED, run_venue
 from support.processes.dev_cluster import wait_for
 
 DESK, WIDE, NARROW = (f"support.fix.fussy:{name}" for name in ("Desk", "WideGateway", "NarrowGateway"))
-PATIENT = ("--timeout", "60")
+PATIENT = ("--takeover-after", "60")
 """No takeover in these tests waits for a timeout."""
 
 

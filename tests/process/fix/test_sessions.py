@@ -92,7 +92,7 @@ def venue(tmp_path_factory):
         settings |= counterparties(terms, unknown_tags="ignore" if terms.settings else None, **UNTIMED)
     with (
         Cluster(tmp_path_factory.mktemp("venue"), nodes=1, change=make_patient) as cluster,
-        Venue(cluster, settings, names=("a",), options=("--timeout", "30")) as venue,
+        Venue(cluster, settings, names=("a",), options=("--takeover-after", "30")) as venue,
     ):
         yield venue
 

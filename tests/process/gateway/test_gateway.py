@@ -179,7 +179,7 @@ def test_one_that_was_stopped_says_nothing_when_it_wakes_up(doors: Doors) -> Non
 def test_a_planned_hand_over_takes_no_time_out(doors: Doors) -> None:
     with contextlib.ExitStack() as stack:
         # No wait of the test lasts that long.
-        first, second = pair(doors, stack, "--timeout", str(2 * WAIT_S))
+        first, second = pair(doors, stack, "--takeover-after", str(2 * WAIT_S))
         assert doors.probe(first, "/readyz") == (200, "active")
         assert doors.probe(second, "/readyz") == (503, "warm")
         assert doors.probe(second, "/startedz") == doors.probe(second, "/healthz") == (200, "warm")
@@ -260,7 +260,7 @@ def test_a_canary_is_not_started_for_its_probes_and_a_differing_one_ends(doors: 
 def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_need_not_wait(
     cluster: Cluster, doors: Doors
 ) -> None:
-    options = ("--timeout", "24", "--lifeline", f"{cluster.directory}/lifeline-*")
+    options = ("--takeover-after", "24", "--lifeline", f"{cluster.directory}/lifeline-*")
     with contextlib.ExitStack() as stack:
         east = stack.enter_context(doors.start("east", *options))
         doors.wait_until_it_speaks(east)

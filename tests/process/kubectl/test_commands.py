@@ -66,10 +66,10 @@ def test_a_pause_that_the_operator_does_not_confirm_is_no_success(stage: PluginS
 
 
 def test_a_transfer_that_cannot_work_is_not_tried(stage: PluginStage) -> None:
-    expect(stage.refusal("transfer", "--to", "7"), numbers=True)
+    expect(stage.refusal("leader", "transfer", "7"), numbers=True)
     members = [member(1), member(2), member(3, healthy=False, reason="it has not caught up")]
     stage.set("sequencerclusters", "main", status={"members": members})
-    expect(stage.refusal("transfer", "--to", "3"), numbers=True)
+    expect(stage.refusal("leader", "transfer", "3"), numbers=True)
     for number in (1, 2, 3):
         stage.kube.remove("pods", f"main-{number}-0")
     stage.add_secret("main-credentials", {"services": "s" * 32, "admin-token": "t" * 32})

@@ -169,7 +169,7 @@ def test_a_command_outlives_the_leader_and_the_pod_of_its_tunnel(stage, tmp_path
             os.kill(pid, signal.SIGKILL)
             publish("two")
             other = max(set(cluster.configs) - {relay, cluster.leader()})
-            lines = stage.lines("transfer", "--to", str(other))
+            lines = stage.lines("leader", "transfer", str(other))
             expect(lines[0])
             assert re.search(r"\d+", lines[0])[0] == str(other)
             publish("three")

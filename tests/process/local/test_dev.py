@@ -76,7 +76,7 @@ def test_probes_and_metrics(shared: DevCluster) -> None:
 def test_leadership_is_handed_over(shared: DevCluster) -> None:
     before = shared.wait_until_all_agree()[1].leader
     target = next(node for node in shared.pids if node != before)
-    answer = shared.ask("leader", "transfer", "--to", str(target))
+    answer = shared.ask("leader", "transfer", str(target))
     assert (answer["leader"], answer["previous"]) == (target, before)
     shared.wait_until_all_agree()
 

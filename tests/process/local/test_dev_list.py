@@ -387,7 +387,7 @@ def back_up():
         end = max(one.end for one in client.subscribe(live=False))
 
     def is_stored():
-        stored = json.loads(sequencer_here("backup", "show", "-ojson").stdout or "[]")
+        stored = json.loads(sequencer_here("backup", "status", "-ojson").stdout or "[]")
         return any(one["end"] >= end for one in stored) or None
 
     command = [

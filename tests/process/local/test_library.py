@@ -70,7 +70,7 @@ def test_bench_loads_a_running_cluster_only_on_request(tmp_path, capsys, monkeyp
         assert "rss_mib_max" in json.loads(capsys.readouterr().out)
         assert run([*SHORT_BENCH, "--existing", "--echo", "python"]) == ExitCode.USAGE
         assert cluster.wait_for_leader().positions.commit < before + 288 * 10
-        for selection in (["--node", endpoint], ["--existing"], ["-d", str(cluster.directory)]):
+        for selection in (["--node", endpoint], ["--existing"], ["--dir", str(cluster.directory)]):
             before = cluster.wait_for_leader().positions.commit
             assert run([*SHORT_BENCH, *selection]) == ExitCode.OK
             figures = json.loads(capsys.readouterr().out)

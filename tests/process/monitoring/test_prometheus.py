@@ -41,7 +41,7 @@ def programs() -> None:
 def copied_log(cluster: Cluster, metrics: str) -> Iterator[None]:
     """Copy the log to a directory."""
     command = [
-        *(sys.executable, "-m", "sequencer.cli", "backup", "log", "--cluster", cluster.name),
+        *(sys.executable, "-m", "sequencer.cli", "backup", "archiver", "--cluster", cluster.name),
         *("--connect", ",".join(cluster.addresses.values()), "--store", f"file://{cluster.directory}/store"),
         *("--metrics", metrics, "--stop-with-stdin"),
         *(word for config in cluster.configs.values() for word in ("--node", str(config.admin))),

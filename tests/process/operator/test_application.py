@@ -86,7 +86,7 @@ def test_a_deleted_gateway_frees_the_log(tmp_path):
 
         stage.build("bank:1")
         spec = {"clusterRef": "main", "kind": "Gateway", "entrypoints": ["office:Door"], "replicas": 1}
-        stage.put("door", spec | {"args": ["--name", "0", "--timeout", "5"]})
+        stage.put("door", spec | {"args": ["--name", "0", "--takeover-after", "5"]})
         await stage.until(lambda: (found := holder()) and found.name == "door", "the hold of the group")
         stage.kube.remove(SERVICES, "door")
         await stage.until(lambda: (SERVICES, "trading", "door") not in stage.kube.objects, "the deletion")

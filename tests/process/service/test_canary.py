@@ -150,7 +150,7 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         cluster.read_from_disk(1, report.end), Position(0), Term(0)
     )
     drill = sequencer(
-        "backup", "drill", "support.machines.services:Next", "--name", "both", "--store", store, *CONTINUED
+        "backup", "drill", "support.machines.services:Next", "--service", "both", "--store", store, *CONTINUED
     )
     assert drill.returncode == ExitCode.OK, drill.stderr
     expect(drill.stdout.splitlines()[-1])

@@ -78,7 +78,7 @@ def test_a_version_whose_replicas_disagree_is_taken_over_from(cluster: Cluster) 
             ReplicaProcess(cluster, "till", 3, "--version", "2", machine="Next") as one,
             ReplicaProcess(cluster, "till", 4, "--version", "2", machine="Next") as other,
         ):
-            told = change(cluster, "promote", "till", "--version", "2")
+            told = change(cluster, "force-promote", "--allow-unseen", "till", "--version", "2")
             asker.ask(2)
             # The wrong counts from the tenth reply on stay in the log. The next version replies to the remaining
             # messages.
@@ -115,13 +115,13 @@ def test_a_version_that_stands_still_is_taken_over_from_on_request(cluster: Clus
         wait_for(lambda: not is_ready(port) or None, "a replica that is not ready, as it has stopped")
         asker.asked -= 1
         ask(asker, 3)
-        change(cluster, "promote", "stuck", "--version", "2", "--wait", "0")
+        change(cluster, "force-promote", "--allow-unseen", "stuck", "--version", "2", "--wait", "0")
         asker.ask(2)
         assert change(cluster, "take-over", "stuck")["end"] is not None
         expected = [(1, 1)] + [(1, n + NEXT_BASE) for n in (2, 3, 4)] + [(2, n + NEXT_BASE) for n in (5, 6)]
         assert until_answered(asker, 6) == expected
         # The skip comes too late for the old version, which would reply to the same messages.
-        change(cluster, "skip", str(asker.positions[POISON]), "--name", "stuck")
+        change(cluster, "skip", "stuck", str(asker.positions[POISON]))
         asker.ask(2)
         assert until_answered(asker, 8)[:6] == expected
         assert "the input is skipped" not in stuck.text()

@@ -127,7 +127,18 @@ def test_versions_follow_each_other_under_load_while_replicas_of_both_are_killed
         second[1].again()
 
         # A promotion far ahead is cancelled, and has no effect.
-        far = change(cluster, "promote", "both", "--version", "2", "--at", str(FAR), "--wait", "0")
+        far = change(
+            cluster,
+            "force-promote",
+            "--allow-unseen",
+            "both",
+            "--version",
+            "2",
+            "--at",
+            str(FAR),
+            "--wait",
+            "0",
+        )
         assert (far["epoch"], far["start"]) == (4, FAR)
         asker.ask(500)
         assert change(cluster, "cancel", "both", "--epoch", "4")["outcome"] == "admitted"

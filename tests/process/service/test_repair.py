@@ -160,7 +160,7 @@ def test_exactly_the_wrong_bookings_change(tmp_path):
     for snapshots in tmp_path.glob("store/**/services/*/snapshots"):
         shutil.rmtree(snapshots)
 
-    options = ("--init", "--restore", "latest", "--restore-from", old.name, "--store", store)
+    options = ("--init", "--restore", "latest", "--restore-cluster", old.name, "--store", store)
     with Cluster(tmp_path / "new", nodes=1, options=options) as new, contextlib.ExitStack() as running:
         desk = Desk(new, store, running)
         desk.start(3)

@@ -176,7 +176,7 @@ def test_what_stops_a_service_is_skipped_under_load(lone: Cluster) -> None:
             for replica in (one, two):
                 replica.wait_for_report(lambda it: it.halt and it.halt.position == position, "the halt")
                 assert re.search(rf"service skip poison {position}.* position={position} ", replica.text())
-            command = service_command(lone, "skip", str(position), "--name", "poison")
+            command = service_command(lone, "skip", "poison", str(position))
             with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as running:
                 while running.poll() is None:
                     asker.ask(100)

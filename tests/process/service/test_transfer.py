@@ -91,7 +91,7 @@ def test_each_version_runs_with_its_own_library_and_the_last_one_needs_only_the_
         if "/snapshots/" in str(path) and "/services/" in str(path):
             path.unlink()
 
-    options = ("--init", "--restore", "latest", "--restore-from", old.name, *store)
+    options = ("--init", "--restore", "latest", "--restore-cluster", old.name, *store)
     with Cluster(tmp_path / "new", options=options) as new, replica(new, images, 10, *store):
         again = Asker(new, "one", asker)
         again.ask(100)

@@ -9,7 +9,7 @@ DESK, GATEWAY = "support.fix.fussy:Desk", "support.fix.fussy:WideGateway"
 
 
 def test_this_build_passes_as_a_canary_and_resends_a_reject_of_the_release(tmp_path, released):
-    options = {"gateway": GATEWAY, "machine": DESK, "options": ("--timeout", "60")}
+    options = {"gateway": GATEWAY, "machine": DESK, "options": ("--takeover-after", "60")}
     with run_venue(tmp_path, ACME, names=("old",), pythons={"old": released.python}, **options) as venue:
         old = venue.active()
         wait_for_session(venue, "acme", lambda one: one.mapping, "with its terms")

@@ -48,7 +48,16 @@ class GatewayProcess(Program):
         words = [
             *("gateway", gateway),
             *("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name),
-            *("--group", group, "--name", name, "--timeout", str(timeout_s), "--state", str(self.state)),
+            *(
+                "--group",
+                group,
+                "--name",
+                name,
+                "--takeover-after",
+                str(timeout_s),
+                "--state",
+                str(self.state),
+            ),
             *options,
         ]
         super().__init__(

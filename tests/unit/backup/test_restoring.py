@@ -140,7 +140,7 @@ def test_a_drill_needs_a_snapshot_if_the_log_does_not_begin_at_the_start(
     )
     LogArchive(stored.store, cluster=NEW).save(frame, start, Term(1))
     min(tmp_path.glob(f"clusters/{OLD}/log/*")).unlink()
-    words = ("sequencer.service.echo:Echo", "--name", "echo", "--from", NEW, "--store", str(tmp_path))
+    words = ("sequencer.service.echo:Echo", "--service", "echo", "--cluster", NEW, "--store", str(tmp_path))
     done = sequencer("backup", "drill", *words)
     assert done.returncode != 0
     expect(re.sub(r"\d{3,}", "#", done.stderr.replace(NEW, "NEW")), numbers=True)

@@ -64,8 +64,6 @@ def restore(backup, into, *options):
     [
         ["verify"],
         ["status"],
-        ["show"],
-        ["ranges", "--verify"],
         ["fetch", "--into", "x"],
         ["restore", "--into", "x"],
     ],
@@ -89,7 +87,7 @@ def test_all_checks_fail_if_the_log_cannot_be_restored(backup, stored, harm):
     assert code == ExitCode.OK
     expect(said.splitlines()[-1], numbers=True)
     harm(stored.path(0))
-    assert backup("verify")[0] == backup("ranges", "--verify")[0] == ExitCode.FAILED
+    assert backup("verify")[0] == ExitCode.FAILED
     code, said = backup("drill", "sequencer.service.echo:Echo", "--service", "bank")
     assert code != ExitCode.OK
     expect(said)
@@ -204,9 +202,7 @@ def test_a_warning_of_verify_names_its_object(stored):
 
 def test_a_cluster_is_named_by_a_uuid_in_any_spelling(backup, stored):
     assert restore(backup, "new", "--cluster", "\x1b")[0] == ExitCode.USAGE
-    assert restore(backup, "new", "--cluster", OLD, "--from", NEW)[0] == ExitCode.USAGE
     assert restore(backup, "new", "--cluster", OLD.upper())[0] == ExitCode.OK
-    assert restore(backup, "released-spelling", "--from", OLD.upper())[0] == ExitCode.OK
 
 
 def test_variables_that_name_a_running_cluster_hide_none_of_the_stored_ones(
@@ -220,15 +216,13 @@ def test_variables_that_name_a_running_cluster_hide_none_of_the_stored_ones(
     assert run(["backup", "status", "--cluster", NEW]) == ExitCode.FAILED
 
 
-def test_status_shows_a_gap_like_the_two_commands_that_it_replaces(backup, stored):
+def test_status_shows_a_gap(backup, stored):
     stored.path(2).unlink()
     runs = [[0, stored.at[2]], [stored.at[3], stored.at[-1]]]
     said = backup("status")[1]
     assert re.search(r"\D+".join(str(at) for one in runs for at in one), said)
     expect(said)
     assert json.loads(backup("status", "-o", "json")[1])[0]["stored"] == runs
-    assert [[one["from"], one["to"]] for one in json.loads(backup("ranges", "-o", "json")[1])] == runs
-    assert backup("show", OLD) == backup("status")
 
 
 def test_verify_needs_the_key_of_old_log(backup, tmp_path, monkeypatch):

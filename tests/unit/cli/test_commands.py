@@ -259,14 +259,14 @@ def test_a_transfer_waits_for_the_new_leader(
                 return super().command(command, timeout_s)
 
         node.command = Obeying().command  # type: ignore[method-assign]  # only this test's node obeys
-        assert run(["leader", "transfer", "--to", "2", "--node", admin, "--node", second]) == ExitCode.OK
+        assert run(["leader", "transfer", "2", "--node", admin, "--node", second]) == ExitCode.OK
     expect(capsys.readouterr().out, numbers=True)
 
 
 def test_a_transfer_to_the_leader_changes_nothing(
     admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(["leader", "transfer", "--to", "1", "--node", admin]) == ExitCode.OK
+    assert run(["leader", "transfer", "1", "--node", admin]) == ExitCode.OK
     expect(capsys.readouterr().out, numbers=True)
     assert node.commands == []
 

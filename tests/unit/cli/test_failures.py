@@ -129,7 +129,6 @@ def test_a_command_without_a_cluster_advises_to_start_one(tmp_path, capsys, comm
         ("trim x -ojson", 1),
         ("trim --output=json", 1),
         ("leader nope --output json", 1),
-        ("leader transfer 1 --to 2 -o json", 1),
         ("subscribe --from 0 --from-end -o json", 1),
         ("trim x", 0),
         ("trim x -o json -o text", 0),

@@ -124,10 +124,10 @@ def test_a_trimmed_log_begins_where_it_says(tmp_path: Path, capsys: pytest.Captu
     for sequence in range(10):
         log.message(sequence + 1, b"%d" % sequence)
     log.write()
-    frames = printed(capsys, "log", "dump", tmp_path, "--from", "8000")
+    frames = printed(capsys, "log", "dump", "--log", tmp_path, "--from", "8000")
     assert [frame["text"] for frame in frames] == [str(number) for number in range(10)]
     assert frames[0]["position"] == 8000
-    assert run(["log", "dump", str(tmp_path), "--from", "80"]) == ExitCode.FAILED
+    assert run(["log", "dump", "--log", str(tmp_path), "--from", "80"]) == ExitCode.FAILED
     err = capsys.readouterr().err
     assert "8000" in err
     expect(err)
@@ -135,20 +135,20 @@ def test_a_trimmed_log_begins_where_it_says(tmp_path: Path, capsys: pytest.Captu
 
 def test_the_tail_reaches_back_over_segments(written: LogWriter, capsys: pytest.CaptureFixture[str]) -> None:
     node = written.directory.parent
-    frames = printed(capsys, "log", "tail", node, "--count", str(MESSAGES // 2))
+    frames = printed(capsys, "log", "tail", "--log", node, "--count", str(MESSAGES // 2))
     assert [frame["sequence"] for frame in frames] == list(range(MESSAGES // 2 + 1, MESSAGES + 1))
     assert frames[-1]["end"] == written.end
-    assert len(printed(capsys, "log", "tail", node)) == 10
-    assert len(printed(capsys, "log", "tail", node, "--count", "100000")) == MESSAGES + 2
+    assert len(printed(capsys, "log", "tail", "--log", node)) == 10
+    assert len(printed(capsys, "log", "tail", "--log", node, "--count", "100000")) == MESSAGES + 2
     from_there = str(frames[-3]["position"])
-    assert printed(capsys, "log", "tail", node, "--from", from_there) == frames[-3:]
+    assert printed(capsys, "log", "tail", "--log", node, "--from", from_there) == frames[-3:]
 
 
 def test_the_tail_of_a_damaged_log_is_not_passed_off_as_whole(
     written: LogWriter, capsys: pytest.CaptureFixture[str]
 ) -> None:
     written.flip(max(written.segments) + 300)
-    assert run(["log", "tail", str(written.directory.parent), "--count", "1"]) == ExitCode.FAILED
+    assert run(["log", "tail", "--log", str(written.directory.parent), "--count", "1"]) == ExitCode.FAILED
     expect(capsys.readouterr().err)
 
 
@@ -156,11 +156,13 @@ def test_a_dump_begins_and_ends_where_it_is_told(
     written: LogWriter, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node = written.directory.parent
-    everything = printed(capsys, "log", "dump", node)
+    everything = printed(capsys, "log", "dump", "--log", node)
     assert [frame["kind"] for frame in everything].count("new_term") == 2
-    part = printed(capsys, "log", "dump", node, "--from", str(everything[90]["position"]), "--count", "25")
+    part = printed(
+        capsys, "log", "dump", "--log", node, "--from", str(everything[90]["position"]), "--count", "25"
+    )
     assert part == everything[90:115]
-    assert printed(capsys, "log", "dump", node, "--from", str(written.end)) == []
+    assert printed(capsys, "log", "dump", "--log", node, "--from", str(written.end)) == []
 
 
 def test_a_position_that_is_no_frame_is_refused(
@@ -168,7 +170,7 @@ def test_a_position_that_is_no_frame_is_refused(
 ) -> None:
     node = str(written.directory.parent)
     for position, code, value in ((80, "no_frame", 72), (written.end + 8, "beyond_log", written.end)):
-        assert run(["log", "dump", node, "--from", str(position), "-o", "json"]) == ExitCode.FAILED
+        assert run(["log", "dump", "--log", node, "--from", str(position), "-o", "json"]) == ExitCode.FAILED
         problem = json.loads(capsys.readouterr().err.splitlines()[0])["problem"]
         assert (problem["code"], problem["facts"]["position"]) == (code, position)
         assert str(value) in re.findall(r"\d+", problem["text"])
@@ -179,7 +181,7 @@ def test_a_dump_of_a_damaged_log_prints_what_is_before_the_damage(
 ) -> None:
     third = sorted(written.segments)[2]
     written.flip(third + 300)
-    assert run(["log", "dump", str(written.directory.parent), "-o", "json"]) == ExitCode.FAILED
+    assert run(["log", "dump", "--log", str(written.directory.parent), "-o", "json"]) == ExitCode.FAILED
     captured = capsys.readouterr()
     assert json.loads(captured.out.splitlines()[-1])["end"] in range(third, third + 300)
     expect(json.loads(captured.err.splitlines()[0])["problem"]["text"])

@@ -37,7 +37,7 @@ def printed(capsys, *arguments) -> str:
 
 
 def test_the_text_of_a_dump_names_each_record(tmp_path, places, capsys) -> None:
-    lines = printed(capsys, "log", "dump", tmp_path).splitlines()
+    lines = printed(capsys, "log", "dump", "--log", tmp_path).splitlines()
     contents = {int(words[0]): " ".join(words[6:]) for words in map(str.split, lines)}
     assert {name: contents[at].split()[0] for name, at in places.items()} == {name: name for name in places}
     assert contents[places["take_over"]] == "take_over"
@@ -52,11 +52,15 @@ def test_a_service_that_is_deleted_after_a_rollback_shows_both_versions(tmp_path
     log.new_term(1)
     log.add(FrameKind(kind), body)
     log.write()
-    assert "service_deleted version=1 runner=2 hold_bytes_max=0" in printed(capsys, "log", "dump", tmp_path)
+    assert "service_deleted version=1 runner=2 hold_bytes_max=0" in printed(
+        capsys, "log", "dump", "--log", tmp_path
+    )
 
 
 def test_json_keeps_the_kind_and_gains_the_record(tmp_path, places, capsys) -> None:
-    _, message, *frames = map(json.loads, printed(capsys, "log", "dump", tmp_path, "-o", "json").splitlines())
+    _, message, *frames = map(
+        json.loads, printed(capsys, "log", "dump", "--log", tmp_path, "-o", "json").splitlines()
+    )
     assert "record" not in message
     assert [(frame["kind"], frame["record"]) for frame in frames] == [
         (case["kind_name"], case["name"]) for case in RECORDS
@@ -72,7 +76,9 @@ def test_a_filter_selects_typed_records_by_their_name_and_their_service(tmp_path
     log.add(FrameKind.CLUSTER_VERSION, encode(Withdrawal(version=3, image="a b")))
     log.add(FrameKind.CLUSTER_VERSION, encode(ActiveImage(epoch=1, image="c")))
     log.write()
-    (line,) = printed(capsys, "log", "dump", tmp_path, "--kind", "withdrawal", "--service", 7).splitlines()
+    (line,) = printed(
+        capsys, "log", "dump", "--log", tmp_path, "--kind", "withdrawal", "--service", 7
+    ).splitlines()
     assert line.endswith("withdrawal version=3 is_withdrawn=1 image='a b'")
 
 

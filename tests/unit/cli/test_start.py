@@ -6,8 +6,7 @@ import sys
 
 import pytest
 from sequencer.cli.app import make_app
-from sequencer.cli.old_spellings import command_name
-from sequencer.cli.option_groups import narrowed
+from sequencer.cli.option_groups import command_name, narrowed
 
 PROGRAM = """
 import atexit, gc, sys
@@ -22,7 +21,7 @@ main()
     [
         ("sequencer.cli", "node --config missing.toml"),
         ("sequencer.cli", "service run missing:Class --dir missing"),
-        ("sequencer.cli", "backup log --dir missing"),
+        ("sequencer.cli", "backup archiver --dir missing"),
         ("sequencer.cli.kubectl", "pause"),
     ],
 )

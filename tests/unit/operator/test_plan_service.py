@@ -136,7 +136,7 @@ def test_a_new_gateway_gets_its_configuration_and_a_way_in() -> None:
     assert isinstance(made, ApplyObject)
     command = made.manifest["spec"]["template"]["spec"]["containers"][0]["command"]
     # The shortest timeout that the cluster accepts: four election timeouts.
-    assert command[command.index("--timeout") + 1] == "2"
+    assert command[command.index("--takeover-after") + 1] == "2"
     assert command[:5] == ["sequencer", "gateway", "exchange.risk:Risk", "--group", "risk"]
 
 

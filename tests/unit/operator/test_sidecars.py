@@ -115,7 +115,7 @@ def test_a_drill_that_was_started_by_hand_counts_until_a_later_one_has_ended():
         return next(one.reason for one in facts.status.conditions if one.type == "BackupVerified")
 
     failed = drill("again-a", 6, 1)
-    assert look(5, 4, drill("old-a", 2, 1), drill("other-a", 5, 1, ["--name", "other"])) == "Same"
+    assert look(5, 4, drill("old-a", 2, 1), drill("other-a", 5, 1, ["--service", "other"])) == "Same"
     assert look(7, 4, failed) == "DrillFailed"
     assert look(8, 4) == "DrillFailed"
     assert look(9, 4, failed, drill("once-more-a", 9, None)) == "DrillFailed"

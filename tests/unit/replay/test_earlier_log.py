@@ -107,7 +107,7 @@ class History:
         types, log = f"--types={__name__}:Sale", f"--log={self.node}"
         return {
             "export": ["log", "export", types, log, "sales.parquet"],
-            "dump": ["log", "dump", str(self.node), types, "-ojson"],
+            "dump": ["log", "dump", "--log", str(self.node), types, "-ojson"],
             "verify": ["log", "verify", str(self.node), "-ojson"],
             "replay": ["replay", f"{__name__}:Shop", log, "-ojson"],
             "trace": ["trace", str(self.sales[0]), log, "-ojson"],
@@ -206,7 +206,7 @@ def test_every_reader_fails_if_the_stores_lack_a_part(history, capsys, fault):
 
 def test_without_a_store_only_the_checks_of_the_disk_succeed(history, capsys):
     shutil.rmtree(history.store)
-    for name, words in (history.readers() | {"tail": ["log", "tail", str(history.node)]}).items():
+    for name, words in (history.readers() | {"tail": ["log", "tail", "--log", str(history.node)]}).items():
         assert (run(words) == 0) == (name in ("verify", "tail")), name
         assert str(history.start) in capsys.readouterr().err
     log = RecordedLog(history.node)

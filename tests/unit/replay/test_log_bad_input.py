@@ -57,10 +57,10 @@ def end(tmp_path, monkeypatch):
     [
         *(f"log {command} . --from={{huge}}" for command in ("dump", "tail", "verify")),
         *(f"log {command} junk" for command in ("dump", "tail", "verify")),
-        "log tail . -n {huge}",
+        "log tail --log . -n {huge}",
         "log verify . --from=9223372036854775807",
-        "log dump . --from=9223372036854775807",
-        "log dump . --types=",
+        "log dump --log . --from=9223372036854775807",
+        "log dump --log . --types=",
         "log export --log=. --types={here}:Ping --from=9223372036854775807 out",
         "log export --log=. --types={here}:Ping --from=8 out",
         "log export --log=. --types={here}:Ping junk/out",

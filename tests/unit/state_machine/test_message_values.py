@@ -104,7 +104,7 @@ def test_a_value_keeps_its_meaning(tmp_path, monkeypatch, capsys, kind, value, i
     assert run(["log", "export", *options, "out.parquet"]) == 0
     assert pq.read_table("out.parquet")["it"].to_pylist() == [in_table]
     capsys.readouterr()
-    assert run(["log", "dump", options[0], ".", "--from=72", "-ojson"]) == 0
+    assert run(["log", "dump", options[0], "--log", ".", "--from=72", "-ojson"]) == 0
     assert json.loads(capsys.readouterr().out)["message"] == {"it": in_json}
     assert run(["trace", "72", *options, "-ojson"]) == 0
     assert json.loads(capsys.readouterr().out)["root"]["message"] == {"it": in_json}

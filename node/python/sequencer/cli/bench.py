@@ -1,7 +1,5 @@
 """`sequencer bench`: puts a cluster under load, and prints the results in the format of the comparison harness."""
 
-from dataclasses import replace
-from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
@@ -13,18 +11,11 @@ from sequencer.cli.bench_sweep import SweepOptions, run_sweep
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.failures import usage_error
-from sequencer.cli.old_spellings import OldFlag, old_option
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table
 from sequencer.local import BenchmarkResult, Echo, Load, benchmark_cluster, benchmark_new_cluster
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
 
 _KEEP_MIB = 256
-
-
-class _OldEcho(StrEnum):
-    NONE = "none"
-    PYTHON = "echo-python"
-    NATIVE = "echo-native"
 
 
 def bench(
@@ -33,7 +24,6 @@ def bench(
     nodes: Annotated[
         int,
         typer.Option("--nodes", metavar="COUNT", help="Number of nodes.", min=1, max=VOTERS_MAX),
-        OldFlag("-n"),
     ] = 3,
     size: Annotated[
         int, typer.Option("--size", metavar="BYTES", help="Message size in bytes.", min=16)
@@ -108,7 +98,6 @@ def bench(
         typer.Option(
             "--echo", help="Measure the answers of an echo service in Python or Rust, not the messages."
         ),
-        OldFlag("--service", type=_OldEcho, convert=lambda old: Echo[old.name]),
     ] = Echo.NONE,
     replicas: Annotated[
         int,
@@ -140,7 +129,6 @@ def bench(
             "--existing", help="Load the running cluster that variables or the default profile select."
         ),
     ] = False,
-    old_directory: Annotated[Path | None, old_option("-d", now="--dir")] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Measure throughput and round-trip times of a cluster under load.
@@ -157,7 +145,6 @@ def bench(
 
     Example: sequencer bench --rate 20000 --seconds 10
     """
-    options = replace(options, directory=options.directory or old_directory)
     if sweep.is_wanted:
         for flag, is_given in {
             "--size": size != Load.size,

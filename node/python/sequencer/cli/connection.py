@@ -24,7 +24,7 @@ from sequencer.admin._selection import (
     select_cluster,
     split_addresses,
 )
-from sequencer.cli.old_spellings import without_variable
+from sequencer.cli.option_groups import without_variable
 from sequencer.cli.output import as_advice, current_platform, print_note
 from sequencer.errors import ConfigError, NotAuthorizedError, RejectedError, SequencerError
 

@@ -16,7 +16,6 @@ from sequencer._project import (
 from sequencer._system._stop_requests import stop_event
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.failures import usage_error
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import ItemsOption, Output, print_note
 from sequencer.local import ClusterSettings, DevGateway, DevProject, DevService, run_dev
 from sequencer.local.examples import LEDGER, PROJECTS, example_project, run_example
@@ -91,7 +90,6 @@ def dev(
         typer.Option(
             "--nodes", metavar="COUNT", help="Number of nodes.", show_default="3", min=1, max=VOTERS_MAX
         ),
-        OldFlag("-n"),
     ] = None,
     directory: DevDirOption = DEFAULT_DIRECTORY,
     durability: Annotated[

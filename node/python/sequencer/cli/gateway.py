@@ -14,7 +14,6 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.last_words import logging_failure
 from sequencer.cli.log_level import LogLevelOption
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import Commands, RunByDefault, StdinOption
 from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.cli.secondary_option import SecondaryOption, wait_at_secondary
@@ -101,7 +100,6 @@ def run(
             "which the default rises.",
             min=0.1,
         ),
-        OldFlag("--timeout"),
     ] = 1.2,
     state: Annotated[
         Path | None,

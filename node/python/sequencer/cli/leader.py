@@ -7,7 +7,6 @@ import typer
 
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.exits import EPILOG
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 
@@ -22,7 +21,6 @@ def transfer(
         typer.Argument(
             metavar="[MEMBER]", help="Id of the new leader; default: the voter with the longest log."
         ),
-        OldFlag("--to"),
     ] = None,
     options: ConnectionOptions,
     take_lease: LeaseOption = False,

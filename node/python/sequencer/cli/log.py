@@ -23,7 +23,6 @@ from sequencer.cli.log_options import (
     disk_of,
     open_frames,
 )
-from sequencer.cli.old_spellings import old_help
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
     ItemsOption,
@@ -47,15 +46,10 @@ app = Commands(
 
 NOTE = "Read from one node's disk: other nodes may have more frames, and the last ones may be uncommitted."
 
-_OldDirectory = Annotated[
-    Path | None, typer.Argument(metavar="DIRECTORY", hidden=True, help=old_help("--log"))
-]
-
 
 @app.command(epilog=EPILOG)
 def tail(
     options: ConnectionOptions,
-    old_log: _OldDirectory = None,
     log: LogOption = None,
     from_position: FromOption = None,
     count: Annotated[
@@ -70,7 +64,7 @@ def tail(
 
     Example: sequencer log tail --node 10.0.0.1:7401 --count 20
     """
-    disk = _disk(old_log, log, options)
+    disk = disk_of(log, options)
     source, known = open_frames(disk, options), with_catalogue(load_types(types), options, disk)
     for frames in source.last_frames(count, lowest=from_position or 0):
         _print_source(disk, output)
@@ -85,7 +79,6 @@ def tail(
 def dump(
     options: ConnectionOptions,
     filters: FilterOptions,
-    old_log: _OldDirectory = None,
     log: LogOption = None,
     from_position: FromOption = None,
     to_position: ToOption = None,
@@ -102,7 +95,7 @@ def dump(
     """
     check_range(from_position, to_position)
     filters.check_start(from_position)
-    disk = _disk(old_log, log, options)
+    disk = disk_of(log, options)
     source, known = open_frames(disk, options), with_catalogue(load_types(types), options, disk)
     wanted = filters.filter(known)
     end_with_reader()
@@ -156,12 +149,6 @@ def verify(
 
 
 app.command(epilog=EPILOG)(export)
-
-
-def _disk(old_log: Path | None, log: Path | None, options: ConnectionOptions) -> Path | None:
-    if old_log is not None and log is not None:
-        raise typer.BadParameter(f"the argument {old_log} is the old spelling of --log. Use only --log.")
-    return disk_of(log or old_log, options)
 
 
 def _up_to(batches: Iterable[list[Frame]], end: int) -> Iterator[list[Frame]]:

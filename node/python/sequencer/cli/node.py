@@ -22,7 +22,6 @@ from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid
 from sequencer.cli.connection import secret_warning
 from sequencer.cli.last_words import logging_failure
 from sequencer.cli.log_level import LogLevelOption
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.secondary_option import SecondaryOption
 from sequencer.errors import ConfigError, FailedError
@@ -66,7 +65,6 @@ def node(
             envvar="SEQUENCER_RESTORE_FROM",
             show_default="the only one in the stores",
         ),
-        OldFlag("--restore-from"),
     ] = None,
     secondary_of: SecondaryOption = None,
     replace: ReplaceOption = False,

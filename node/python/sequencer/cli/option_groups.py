@@ -9,7 +9,6 @@ All numbers on a command line are checked here against the limits that every com
 import copy
 import gc
 import inspect
-import os
 from collections.abc import Callable, Sequence
 from dataclasses import fields, is_dataclass
 from functools import wraps
@@ -17,10 +16,10 @@ from typing import Annotated, Any, Protocol, get_args, get_type_hints, runtime_c
 
 import typer
 from typer.core import TyperGroup
+from typer.models import CommandInfo
 
 from sequencer._text._printable import printable
 from sequencer.cli.failures import reporting_failure
-from sequencer.cli.old_spellings import OldFlag, command_name, old_help, spelling
 from sequencer.errors import SequencerError
 
 _INT_MAX = 2**63 - 1
@@ -75,19 +74,6 @@ class Commands(typer.Typer):
 
         return decorate
 
-    def old_command(self, name: str, *, now: str, **defaults: object) -> Callable[[Any], Any]:
-        """Return the decorator that adds a command under a hidden old name.
-
-        Args:
-            now: The whole present command.
-            defaults: Defaults of options that differ under the old name.
-        """
-        return self.command(name, hidden=True, help=old_help(now), context_settings={"default_map": defaults})
-
-    def old_group(self, group: typer.Typer, name: str, *, now: str) -> None:
-        """Add a group of commands under a hidden old name. `now` is the whole present command."""
-        self.add_typer(group, name=name, hidden=True, help=old_help(now))
-
 
 class RunByDefault(TyperGroup):
     """Command group in which `run` is the default: `sequencer gateway module:Class` runs a gateway."""
@@ -99,6 +85,17 @@ class RunByDefault(TyperGroup):
         if args and args[0] not in self.commands and args[0] not in ctx.help_option_names:
             args = [self.default_command, *args]
         return super().parse_args(ctx, args)
+
+
+def without_variable(context: typer.Context, parameter: typer.CallbackParam, value: Any) -> Any:  # noqa: ANN401  # of any option
+    """Callback for an option whose variable is read elsewhere: return its value only if the flag was given."""
+    source = context.get_parameter_source(parameter.name or "")
+    return None if source is not None and source.name == "ENVIRONMENT" else value
+
+
+def command_name(command: CommandInfo) -> str:
+    """Return the word that selects a command."""
+    return command.name or getattr(command.callback, "__name__", "").replace("_", "-")
 
 
 def narrowed(app: typer.Typer, words: Sequence[str]) -> typer.Typer:
@@ -137,15 +134,12 @@ def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:
                 default=field.default,
                 annotation=options[field.name],
             )
-    old_flags = _add_old_flags(parameters)
 
     @wraps(command)
     def separate(**given: Any) -> None:  # noqa: ANN401  # the values of any options
         # Some releases of typer give an empty tuple, instead of the default, for arguments that were left out.
         given = {name: parameters[name].default if value == () else value for name, value in given.items()}
         given = {name: _in_bounds(value, name, parameters[name]) for name, value in given.items()}
-        for name, (present, flags) in old_flags.items():
-            given[name] = _present_value(present, flags, given)
         made = {name: group(**{one: given[one] for one in names}) for name, (group, names) in groups.items()}
         own = {name: value for name, value in given.items() if name in signature.parameters}
         try:
@@ -163,47 +157,6 @@ def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:
     separate.__signature__ = signature.replace(parameters=list(parameters.values()))  # type: ignore[attr-defined]
     separate.__annotations__ = {name: one.annotation for name, one in parameters.items()}
     return separate
-
-
-def _add_old_flags(
-    parameters: dict[str, inspect.Parameter],
-) -> dict[str, tuple[inspect.Parameter, dict[str, OldFlag]]]:
-    """Add a hidden parameter for each `OldFlag`. Return the parameters that have some, with the hidden ones by name."""
-    found = {}
-    for name, present in list(parameters.items()):
-        flags = [one for one in get_args(present.annotation)[2:] if isinstance(one, OldFlag)]
-        hidden = {f"old_{index}_{name}": one for index, one in enumerate(flags)}
-        for key, one in hidden.items():
-            parameters[key] = present.replace(
-                name=key, default=None, annotation=one.annotation(name, present.annotation)
-            )
-        if hidden:
-            found[name] = present, hidden
-            if present.default is inspect.Parameter.empty:
-                # Either spelling will do, so `_present_value` requires it instead of `typer`.
-                parameters[name] = present.replace(default=None)
-    return found
-
-
-def _present_value(present: inspect.Parameter, flags: dict[str, OldFlag], given: dict[str, Any]) -> object:
-    """Return the value of a parameter, whichever of its spellings was used.
-
-    Raises:
-        typer.BadParameter: Two spellings have different values, or a required parameter has none.
-    """
-    info, value = get_args(present.annotation)[1], given[present.name]
-    now = spelling(present.name, info)
-    for key, old in flags.items():
-        if given[key] is None:
-            continue
-        converted = given[key] if old.convert is None else old.convert(given[key])
-        is_from_variable = isinstance(info.envvar, str) and os.environ.get(info.envvar) == str(value)
-        if value not in (None, present.default, converted) and not is_from_variable:
-            raise typer.BadParameter(f"{old.flag} is the old spelling of {now}. Use only {now}.")
-        value = converted
-    if value is None and present.default is inspect.Parameter.empty:
-        raise typer.BadParameter(f"{now} is required.")
-    return value
 
 
 def _in_bounds(value: object, name: str, parameter: inspect.Parameter) -> object:

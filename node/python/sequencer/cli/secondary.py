@@ -13,8 +13,7 @@ from sequencer.cli.backup.restore_options import SkipStoreOption
 from sequencer.cli.backup.stores import IgnoreOption, open_stores
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
-from sequencer.cli.old_spellings import without_variable
-from sequencer.cli.option_groups import Commands
+from sequencer.cli.option_groups import Commands, without_variable
 from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_note, print_text
 
 app = Commands(help="Check a secondary site, and let it replace the primary.", no_args_is_help=True)

@@ -7,7 +7,6 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import ItemsOption, Output, print_json, print_updates
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.top_view import to_view
@@ -36,7 +35,6 @@ def top(
             min=1.0,
             max=600.0,
         ),
-        OldFlag("--window"),
     ] = 10.0,
     count: Annotated[
         int | None,
@@ -50,7 +48,6 @@ def top(
         typer.Option(
             "--metrics", metavar="HOST:PORT", help="Also serve these metrics to Prometheus at this address."
         ),
-        OldFlag("--listen"),
     ] = None,
     output: ItemsOption = Output.TEXT,
 ) -> None:

@@ -6,7 +6,6 @@ import typer
 
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_options import LogOption, open_frames
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_json, print_table, print_text
 from sequencer.cli.times import parse_within
 from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
@@ -46,7 +45,6 @@ def trace(
             metavar="NAME",
             help="Name of a service to show instead of its id; may be repeated. Only needed without an admin endpoint.",
         ),
-        OldFlag("--name"),
     ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:

@@ -176,7 +176,7 @@ def _container(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
         "image": facts.spec.image,
         "imagePullPolicy": facts.spec.image_pull_policy.value,
         "command": [
-            *("sequencer", "backup", "log"),
+            *("sequencer", "backup", "archiver"),
             *("--connect", "$(SEQUENCER_ADDRESSES)"),
             *("--cluster", "$(SEQUENCER_CLUSTER)"),
             *("--identity", _CREDENTIALS),

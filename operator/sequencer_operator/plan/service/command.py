@@ -93,7 +93,7 @@ def _gateway(facts: ServiceFacts) -> list[str]:
         *("gateway", *facts.spec.entrypoints),
         *("--group", facts.owner.name),
         *("--name", "$(SEQUENCER_REPLICA)"),
-        *("--timeout", f"{takeover_timeout_s(facts):g}"),
+        *("--takeover-after", f"{takeover_timeout_s(facts):g}"),
     ]
 
 

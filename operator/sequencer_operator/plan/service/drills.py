@@ -98,7 +98,7 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
         "imagePullPolicy": spec.image_pull_policy.value,
         "command": [
             *("sequencer", "backup", "drill", *spec.entrypoints),
-            *("--name", facts.owner.name),
+            *("--service", facts.owner.name),
             *("--version", str(spec.version)),
             *("--bad-input", spec.bad_input.value.lower()),
             *("--scratch", SCRATCH_PATH),
@@ -123,7 +123,9 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
 def open_drill(facts: ServiceFacts, pods: Iterable[JsonObject]) -> JsonObject | None:
     """Return the newest of the pods of all drills that tests this service, unless the CronJob knows a later drill."""
     own = [
-        one for one in pods if ("--name", facts.owner.name) in pairwise(own_container(one).get("command", ()))
+        one
+        for one in pods
+        if ("--service", facts.owner.name) in pairwise(own_container(one).get("command", ()))
     ]
     newest = max(own, key=lambda one: one["metadata"]["creationTimestamp"], default=None)
     known = [one for one in _times(facts) if one is not None]

@@ -8,7 +8,7 @@ from sequencer.cli.backup.restore import fetch, restore
 from sequencer.cli.backup.salvage import salvage
 from sequencer.cli.backup.snapshots import delete, list_snapshots, upload
 from sequencer.cli.backup.stores import make_key
-from sequencer.cli.backup.verify import ranges, show, status, verify
+from sequencer.cli.backup.verify import status, verify
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.replay import COMMAND_EPILOG as REPLAY_EPILOG
@@ -32,8 +32,3 @@ app.command("upload", epilog=EPILOG)(upload)
 app.command("release-hold", epilog=EPILOG)(release_hold)
 app.command("new-key", epilog=EPILOG)(make_key)
 app.command("encrypt", epilog=EPILOG)(encrypt)
-
-app.old_command("log", now="sequencer backup archiver")(archiver)
-app.old_command("end", now="sequencer backup release-hold")(release_hold)
-app.old_command("show", now="sequencer backup status")(show)
-app.old_command("ranges", now="sequencer backup status")(ranges)

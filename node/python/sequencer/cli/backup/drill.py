@@ -12,7 +12,6 @@ from sequencer._project import (
 from sequencer.cli.backup.stores import open_stores, source_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.last_words import logging_failure
-from sequencer.cli.old_spellings import OldFlag, old_option, without_variable
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay import BadInputOption, MachinesArgument
@@ -30,7 +29,6 @@ def drill(
         typer.Option(
             "--service", metavar="NAME", help="Service to test; required with classes.", show_default=False
         ),
-        OldFlag("--name"),
     ] = None,
     version: Annotated[
         int | None,
@@ -69,10 +67,6 @@ def drill(
             "--previous.",
         ),
     ] = None,
-    old_cluster: Annotated[
-        str | None,
-        old_option("--from", now="--cluster", envvar="SEQUENCER_CLUSTER", callback=without_variable),
-    ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Test the backup of a service: start from a stored snapshot, and replay the stored log after it.
@@ -93,7 +87,7 @@ def drill(
         version, bad_input = version or entry.read("version", int, None), bad_input or entry.bad_input
     if service is None:
         raise typer.BadParameter("--service is required.")
-    cluster = source_cluster(options, old_cluster, default=os.environ.get("SEQUENCER_CLUSTER") or None)
+    cluster = source_cluster(options, default=os.environ.get("SEQUENCER_CLUSTER") or None)
     policy, stores = policy_of("skip" if bad_input is None else bad_input), open_stores(options)
     collect_rarely()
     if snapshot_at is not None and all_epochs:

@@ -38,7 +38,7 @@ def lost(
     """
     from sequencer.replay._lost_log import LostLog
 
-    found = LostLog(open_stores(options).stores, source_cluster(options, None), log)
+    found = LostLog(open_stores(options).stores, source_cluster(options), log)
     old, position = found.origin.cluster, found.origin.position
     known = with_catalogue(load_types(types), replace(options, cluster=old), stored=True)
     end_with_reader()

@@ -14,10 +14,9 @@ from sequencer.cli.backup.restore_options import (
     SkipStoreOption,
     WaitOption,
 )
-from sequencer.cli.backup.stores import IgnoreOption, OldClusterOption, open_stores, source_cluster
+from sequencer.cli.backup.stores import IgnoreOption, open_stores, source_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, as_advice, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.node.config import VOTERS_MAX
@@ -47,9 +46,7 @@ def restore(
     nodes: Annotated[
         int,
         typer.Option("--nodes", metavar="COUNT", help="Number of nodes.", min=1, max=VOTERS_MAX),
-        OldFlag("-n"),
     ] = 3,
-    old_cluster: OldClusterOption = None,
     log_level: LogLevelOption = LogLevel.WARNING,
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -67,7 +64,7 @@ def restore(
     from sequencer.local import ClusterSettings, restore_local_cluster
 
     start_logging({}, level=log_level)
-    cluster, wanted = source_cluster(options, old_cluster), LogPoint.parse(point)
+    cluster, wanted = source_cluster(options), LogPoint.parse(point)
     stores = open_stores(options, changes=True, skipped=skipped or ())
 
     def note_wait(old: str) -> None:
@@ -119,7 +116,6 @@ def fetch(
             help="Also fetch the newest snapshot of each service, to `services/NAME` in this directory.",
         ),
     ] = False,
-    old_cluster: OldClusterOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Write the stored log to a directory, for `sequencer replay`, `sequencer log` and audits.
@@ -131,7 +127,7 @@ def fetch(
     """
     from sequencer.backup import snapshot_folder
 
-    cluster = source_cluster(options, old_cluster)
+    cluster = source_cluster(options)
     with byte_progress(log="fetching the log") as show:
         found = open_stores(options).fetch(
             into, cluster=cluster, with_snapshots=snapshots, on_progress=partial(show, "log")

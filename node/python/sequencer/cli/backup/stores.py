@@ -14,14 +14,12 @@ from sequencer._problems import Problem, Step
 from sequencer._system import _paths
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.failures import usage_error
-from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import print_note, print_text
 from sequencer.errors import ConfigError, FailedError, UnavailableError
 
 if TYPE_CHECKING:
     from sequencer.backup import BackupStores
 
-OldClusterOption = Annotated[str | None, old_option("--from", now="--cluster")]
 IgnoreOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -42,17 +40,12 @@ def cluster_uuid(text: str) -> str:
         raise usage_error(Problem("usage", f"{text!r} is no UUID.", steps=(step,))) from None
 
 
-def given_cluster(options: ConnectionOptions, old: str | None = None) -> str | None:
-    """Return the stored cluster that --cluster or its old spelling selects."""
-    given = {cluster_uuid(text) for text in (options.cluster, old) if text is not None}
-    if len(given) > 1:
-        raise typer.BadParameter("two clusters are selected. Use only --cluster.")
-    return given.pop() if given else None
+def given_cluster(options: ConnectionOptions) -> str | None:
+    """Return the stored cluster that --cluster selects."""
+    return None if options.cluster is None else cluster_uuid(options.cluster)
 
 
-def stored_cluster(
-    options: ConnectionOptions, old: str | None = None, *, default: str | None = None
-) -> str | None:
+def stored_cluster(options: ConnectionOptions, *, default: str | None = None) -> str | None:
     """Return the stored cluster that the command is for: that of --cluster, of the profile, of --node, or `default`.
 
     Addresses in variables do not count, because the pods of a backup have them, and must work without a node.
@@ -60,7 +53,7 @@ def stored_cluster(
     Raises:
         UnavailableError: Only a node can name the cluster, and none responds.
     """
-    if given := given_cluster(options, old):
+    if given := given_cluster(options):
         return given
     if (
         options.node
@@ -80,11 +73,11 @@ def stored_cluster(
     return default and cluster_uuid(default)
 
 
-def source_cluster(options: ConnectionOptions, old: str | None, *, default: str | None = None) -> str | None:
+def source_cluster(options: ConnectionOptions, *, default: str | None = None) -> str | None:
     """As `stored_cluster`, for a command that reads the log of one cluster. For these, --dir selects it too."""
-    if options.directory is not None and not given_cluster(options, old):
+    if options.directory is not None and not given_cluster(options):
         default = directory_cluster(options) or default
-    return stored_cluster(options, old, default=default)
+    return stored_cluster(options, default=default)
 
 
 def directory_cluster(options: ConnectionOptions) -> str | None:

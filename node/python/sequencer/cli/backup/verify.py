@@ -1,7 +1,6 @@
 """`sequencer backup status` and `verify`: find out what can be restored."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
@@ -12,7 +11,6 @@ from sequencer._problems import Problem, Step, as_sentences
 from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record
 from sequencer.cli.backup.stores import (
     IgnoreOption,
-    OldClusterOption,
     cluster_uuid,
     given_cluster,
     open_stores,
@@ -24,10 +22,8 @@ from sequencer.cli.output import (
     ItemsOption,
     Output,
     as_advice,
-    make_table,
     print_json,
     print_note,
-    print_table,
     print_text,
     spelling,
 )
@@ -132,7 +128,6 @@ def verify(
     options: ConnectionOptions,
     name: ServiceNameArgument = None,
     ignored: IgnoreOption = None,
-    old_cluster: OldClusterOption = None,
     *,
     repairs: Annotated[
         bool,
@@ -161,9 +156,9 @@ def verify(
     """
     if repairs and name is not None:
         raise typer.BadParameter("--repair works on whole clusters. Leave out NAME.")
-    selected, stores = stored_cluster(options, old_cluster), open_stores(options, changes=repairs)
+    selected, stores = stored_cluster(options), open_stores(options, changes=repairs)
     # The stores of a profile also contain the clusters that its own was restored from, and a restore needs those.
-    cluster = selected if name else given_cluster(options, old_cluster)
+    cluster = selected if name else given_cluster(options)
     if repairs:
         _repair(options, stores, cluster, output)
     with byte_progress(
@@ -307,34 +302,3 @@ def _failures(found: Verification, name: str | None, cluster: str | None) -> Pro
         )
     first, *others = failures
     return Problem("backup_not_intact", first.purpose, {"cluster": cluster}, tuple(others))
-
-
-def show(
-    options: ConnectionOptions,
-    cluster_id: Annotated[str | None, typer.Argument(metavar="[UUID]", help="Cluster.")] = None,
-    output: ItemsOption = Output.TEXT,
-) -> None:
-    """The predecessor of `status`, which took the cluster as an argument."""
-    status(replace(options, cluster=given_cluster(options, cluster_id)), output)
-
-
-def ranges(
-    options: ConnectionOptions,
-    *,
-    must_verify: Annotated[bool, typer.Option("--verify", help="Also read and check the log.")] = False,
-    output: ItemsOption = Output.TEXT,
-) -> None:
-    """List the stored ranges of the log. Scripts of earlier releases read this format."""
-    cluster, stores = stored_cluster(options), open_stores(options)
-    found = stores.ranges(cluster)
-    if output is Output.JSON:
-        print_json(found)
-    elif found:
-        rows = map(msgspec.structs.astuple, found)
-        print_table(make_table(("cluster", "from", "to", "store"), rows, right=("from", "to")))
-    elif not must_verify:
-        print_text(f"No log in {stores}.")
-    if must_verify:
-        errors = [one.error for one in stores.verify_logs(cluster) if one.error]
-        if errors or not found:
-            raise Problem("backup_not_intact", "\n".join(errors) or f"No log in {stores}.").error(FailedError)

@@ -30,7 +30,6 @@ def make_app(command: str | None = None) -> Commands:
     own = {
         **{name: app.command(rich_help_panel="Clusters") for name in _CLUSTERS},
         **{name: app.command(rich_help_panel="New versions of services") for name in (*_VERSIONS, "repair")},
-        "transfer": app.old_command("transfer", now=f"{_NAME} leader transfer"),
     }
     source = None if command in own else sequencer_app.make_app(command)
     is_alone = source is None or len(source.registered_commands) + len(source.registered_groups) == 1

@@ -27,7 +27,7 @@ from sequencer.cli.kubectl.options import (
     NamespaceOption,
     StoreOption,
 )
-from sequencer.cli.old_spellings import command_name
+from sequencer.cli.option_groups import command_name
 from sequencer.cli.output import Output, advise_for, print_note
 from sequencer.errors import FailedError, SequencerError
 from sequencer.kubernetes import Kubectl, Service, read_cluster
@@ -89,7 +89,7 @@ def add_shared_commands(app: typer.Typer, source: typer.Typer, path: tuple[str, 
     taken = {command_name(command) for command in app.registered_commands} | (set() if path else set(LOCAL))
     for command in source.registered_commands:
         name, callback = command_name(command), command.callback
-        if callback is None or command.hidden or name in taken:
+        if callback is None or name in taken:
             continue
         if inspect.signature(callback).parameters.keys() >= _CONNECTION:
             shared = copy.copy(command)
@@ -99,7 +99,7 @@ def add_shared_commands(app: typer.Typer, source: typer.Typer, path: tuple[str, 
             )
             app.registered_commands.append(shared)
     for group in source.registered_groups:
-        if group.typer_instance is None or group.hidden is True or group.name in taken:
+        if group.typer_instance is None or group.name in taken:
             continue
         info = group.typer_instance.info
         inner = typer.Typer(cls=info.cls, no_args_is_help=True, help=info.help)
@@ -143,12 +143,7 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
     own = inspect.signature(command).parameters
     # A sweep starts its own cluster, which the tunnel does not reach.
     omitted = _CONNECTION | {field.name for field in fields(SweepOptions) if path == "bench"}
-    # Old spellings are hidden, and the plugin never had them.
-    offered = {
-        name: _without_short_n(parameter)
-        for name, parameter in own.items()
-        if name not in omitted and not get_args(parameter.annotation)[1].hidden
-    }
+    offered = {name: _without_short_n(parameter) for name, parameter in own.items() if name not in omitted}
     added = {
         "store": StoreOption,
         "kube_cluster": ClusterOption,

@@ -6,7 +6,6 @@ import typer
 
 from sequencer import kubernetes
 from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
-from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import as_advice, print_text
 from sequencer.kubernetes._calls import kubectl_step
 
@@ -30,7 +29,6 @@ def upgrade(
     wait: Annotated[
         bool,
         typer.Option("--follow/--no-follow", help="Follow the operation until it ends."),
-        OldFlag("--wait/--no-wait"),
     ] = True,
 ) -> None:
     """Upgrade the members of a cluster to another image, one by one.

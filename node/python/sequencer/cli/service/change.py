@@ -6,9 +6,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from sequencer._problems import Problem, Step
-from sequencer.cli.failures import usage_error
-from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.cli.service.options import (
     AtOption,
@@ -159,14 +156,12 @@ def take_over(
 
 
 def skip(
-    words: Annotated[
-        list[str],
-        typer.Argument(
-            metavar="NAME POSITION", help="Service name, and the position of the message to skip."
-        ),
+    *,
+    name: NameArgument,
+    position: Annotated[
+        int, typer.Argument(metavar="POSITION", help="Position of the message to skip.", min=0)
     ],
     options: ServiceOptions,
-    name: Annotated[str | None, old_option("--name", now="NAME")] = None,
     timer: Annotated[
         int | None,
         typer.Option("--timer", metavar="ID", help="Skip this timer's firing there, not the message.", min=1),
@@ -177,13 +172,9 @@ def skip(
 
     Example: sequencer service skip ledger 1136
     """
-    *names, last = words
-    if not last.isdecimal() or int(last) >= 2**64 or len(names) + (name is not None) > 1:
-        step = Step("{command}.", "service skip", ("ledger", "1136"))
-        raise usage_error(Problem("usage", "name the service once, and then the position:", steps=(step,)))
-    service = options.service(names[0] if names else name)
-    done = service.skip(int(last), timer=timer)
-    _print(done, _describe_skip(options, service, int(last), timer), output)
+    service = options.service(name)
+    done = service.skip(position, timer=timer)
+    _print(done, _describe_skip(options, service, position, timer), output)
 
 
 def resume(

@@ -9,7 +9,7 @@ from sequencer._problems import Step
 from sequencer.admin import Admin
 from sequencer.admin._selection import split_addresses
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.old_spellings import OldFlag, without_variable
+from sequencer.cli.option_groups import without_variable
 
 if TYPE_CHECKING:
     from sequencer.admin import Service
@@ -25,7 +25,6 @@ ServiceIdOption = Annotated[
         min=1,
         max=2**32 - 1,
     ),
-    OldFlag("--service"),
 ]
 AtOption = Annotated[
     int,
