@@ -131,7 +131,7 @@ def record(directory: Path) -> None:
             ledger.send_signal(signal.SIGCONT)
         canary = ("canary", "start", f"{_SHOP}:Shop", "--version", "2", "--replica", "2")
         start("canary", *canary, service="shop", number=2)
-        command(66, "service", "canary", "promote", "shop", "--min-messages", "1", "--min-seconds", "0")
+        command(66, "service", "promote", "shop", "--min-messages", "1", "--min-seconds", "0")
         command(88, "status")
 
 

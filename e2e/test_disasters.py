@@ -19,7 +19,7 @@ from e2e.cluster import ClusterError, until
 from e2e.namespaces import POD_WAIT_S
 from e2e.object_store import SECRET, ObjectStorage
 from e2e.operated_cluster import KIND, OperatedCluster, new_cluster
-from e2e.plugin import run_line
+from e2e.plugin import run_line, run_plugin
 
 pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("operator")]
 COMMANDS = commands(on_kubernetes=True)
@@ -173,7 +173,7 @@ def test_a_key(namespace, storage, provider, tmp_path):
 
 
 def test_a_wrong_deployment(namespace, storage, provider, tmp_path):
-    load_banks(provider, 1, 3, 4)
+    load_banks(provider, 1, 3)
     case = Case(namespace, storage, tmp_path)
     before = case.bank.balance
     case.bank.apply(3)
@@ -184,9 +184,10 @@ def test_a_wrong_deployment(namespace, storage, provider, tmp_path):
     point = next(one["at"] for one in json.loads(case.run(history)) if one["version"] == 3)
 
     # All three payments stay, by the rules of the correct code.
-    case.bank.apply(4, recompute=True, mayLose=["epochs:2"])
-    case.bank.balance = OPENING - 3 * cost(4)
-    case.check_the_result(4)
+    run_plugin(namespace, "repair", "bank", "--accept", "epoch-2")
+    case.bank.balance = OPENING - 3 * cost(1)
+    case.bank.apply(1)
+    case.check_the_result()
 
     case.bank.resource.delete()
     case.restore(at=str(point))

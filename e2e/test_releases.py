@@ -105,16 +105,23 @@ def test_the_advice_of_a_halted_service_works_from_a_laptop(namespace, provider,
     bank.answers(6)
 
 
-def test_a_state_is_continued_in_process_and_then_computed_again(namespace, provider):
+def test_a_wrong_fee_is_repaired_by_the_active_version_or_by_its_canary(namespace, provider, tmp_path):
     load_banks(provider, 1, 2, 4)
-    bank = Bank(new_cluster(namespace, replicas=1))
+    bank, administrator = Bank(new_cluster(namespace, replicas=1)), new_administrator(namespace, tmp_path)
     bank.apply(1)
     bank.answers(1)
-    bank.apply(2, inProcess=True)
+    bank.apply(2)
     bank.answers(2)
-    assert "in_process" in run_plugin(namespace, "service", "history", "bank", "--output=json")
-    bank.apply(4, recompute=True, mayLose=["epochs:1"])
-    bank.balance = OPENING - 2 * cost(4)
+    run_plugin(namespace, "rollback", "bank", kubeconfig=administrator)
+    bank.answers(1)
+    run_plugin(namespace, "repair", "bank", "--accept", "epoch-2", kubeconfig=administrator)
+    bank.balance = OPENING - 3 * cost(1)
+    bank.answers(1)
+
+    bank.apply(4, approval="Manual")
+    bank.reaches("AwaitingApproval")
+    run_plugin(namespace, "repair", "bank", "--version=4", "--accept=epoch-4", kubeconfig=administrator)
+    bank.balance = OPENING - 3 * cost(1) - cost(4)
     bank.answers(4)
     namespace.run("delete", "pods", "--selector=sequencer.dev/service=bank")
     bank.answers(4)

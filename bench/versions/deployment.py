@@ -135,9 +135,9 @@ class Deployment:
         def is_ready() -> bool:
             with contextlib.suppress(FailedError):
                 verdict = self.service.canary(version).status(_GATES).verdict
-                if verdict is not None and verdict.is_blocked:
+                if verdict.is_blocked:
                     raise SystemExit(f"version {version} cannot be promoted: {verdict.unmet}")
-                return verdict is not None and verdict.is_ready
+                return verdict.is_ready
             return False
 
         until(f"version {version} may be promoted", is_ready, every_s=0.25)
@@ -165,9 +165,9 @@ class Deployment:
             except FailedError:
                 # The leader has no report yet.
                 return False
-            if verdict is not None and verdict.is_blocked:
+            if verdict.is_blocked:
                 raise SystemExit(f"version {version} cannot be promoted: {verdict.unmet}")
-            if verdict is None or verdict.pause_s is None or verdict.method != self._way.method:
+            if verdict.pause_s is None or verdict.method != self._way.method:
                 return False
             announced_s = verdict.pause_s
             with contextlib.suppress(UnmetConditionsError):

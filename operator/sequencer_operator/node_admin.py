@@ -18,16 +18,14 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.channel import PLAIN, Channel, Way
 from sequencer_operator.node_answers import (
     backup_facts,
-    canary_facts,
     member_report,
     node_facts,
     program_report,
     restore_step,
 )
-from sequencer_operator.plan.actions import ChangeMember, LogOrder, MemberChange, ServiceOrder, SwitchVersion
+from sequencer_operator.plan.actions import ChangeMember, LogOrder, MemberChange, ServiceOrder
 from sequencer_operator.plan.backup_facts import BackupFacts, RestoreStep
 from sequencer_operator.plan.facts import NodeFacts, PodFacts
-from sequencer_operator.plan.log_facts import CanaryFacts
 from sequencer_operator.plan.secondary_facts import MemberReport, ProgramReport
 from sequencer_operator.plan.wordings import without_values
 
@@ -195,22 +193,6 @@ class NodeAdmin:
             case _:
                 assert_never(change.change)
 
-    async def switch_version(
-        self, address: str, token: str, switch: SwitchVersion, *, lease: NodeLease
-    ) -> None:
-        """Have a version of a service answer from now on, with the state of the active one.
-
-        Raises:
-            OrderRefusedError: The leader refused or did not answer.
-        """
-        body = {
-            "version": switch.version,
-            "run_by": switch.run_by,
-            "epoch": switch.epoch,
-            "lease": lease.to_json(),
-        }
-        await self._order("POST", address, f"/v1/services/{switch.service}/promote", token, body)
-
     async def order_service(
         self, address: str, token: str, order: ServiceOrder | LogOrder, *, lease: NodeLease
     ) -> None:
@@ -224,20 +206,6 @@ class NodeAdmin:
     async def read_path(self, address: str, token: str, path: str) -> JsonObject | None:
         """Read any path of a member's admin endpoint; None if it refuses, or does not answer."""
         return await self._get(f"{address}{path}", {"authorization": f"Bearer {token}"})
-
-    async def read_canary(self, address: str, query: str) -> CanaryFacts | None:
-        """Read the report of a replica of a new version; None if it does not answer.
-
-        Args:
-            address: Endpoint of the replica's metrics, as host:port.
-            query: Conditions, whose violations the replica reports, encoded for a URL.
-        """
-        found = await self._get(f"{address}/canary?{query}", {})
-        try:
-            return None if found is None or found["report"] is None else canary_facts(found)
-        except (ValueError, KeyError, TypeError) as error:
-            logger.debug("the replica at %s answered with an unknown report: %r", address, error)
-            return None
 
     async def read_schemas(self, address: str) -> dict[int, int]:
         """Read the newest schema version that a replica can read, by schema id; empty if it does not answer."""

@@ -24,7 +24,6 @@ from sequencer_operator.plan.log_facts import (
     LoggedSwitch,
     NewerSchema,
     PerformanceFacts,
-    RollbackCheck,
     Slowness,
     VerdictFacts,
 )
@@ -181,9 +180,6 @@ def logged_service(found: JsonObject) -> LoggedService:
     """Convert a service in the status of a node, or the fuller answer to `GET /v1/services/ID`."""
     active = [one for one in found.get("connected") or () if one["is_active"]]
     halts = [halt_of(one) for one in active if one.get("halted_at") is not None]
-    reporting = {one["replica"] for one in found.get("reports") or () if one.get("data")}
-    # A replica in a pod names its metrics port from release 0.3.0 on, and does so before its first report.
-    released = [one for one in active if not one.get("metrics_port") and one.get("replica") not in reporting]
     withdrawn: dict[int, tuple[str, ...]] = {}
     for one in found.get("withdrawn") or ():
         withdrawn[int(one["version"])] = (*withdrawn.get(int(one["version"]), ()), str(one["image"]))
@@ -192,7 +188,6 @@ def logged_service(found: JsonObject) -> LoggedService:
         id=int(found["id"]),
         name=str(found["name"]),
         version=int(found["version"]),
-        run_by=None if found.get("run_by") is None else int(found["run_by"]),
         epoch=int(found["epoch"]),
         newest_epoch=int(found.get("newest_epoch", 0)),
         is_open="until" in found and found["until"] is None,
@@ -208,7 +203,6 @@ def logged_service(found: JsonObject) -> LoggedService:
         is_deleted=bool(found.get("is_deleted")),
         is_strict=bool(found.get("is_strict")),
         active_replicas=len(active) - len(halts),
-        is_released=bool(released) if active else None,
         history=tuple(_logged_switch(one) for one in found.get("history") or ()),
         base_epoch=0 if base is None else int(base["epoch"]),
         is_trimmed=int(found.get("log_start", 0)) > int(found.get("registered_at", 0)),
@@ -238,10 +232,6 @@ def _logged_switch(found: JsonObject) -> LoggedSwitch:
 def verdict_facts(found: JsonObject) -> VerdictFacts:
     """Convert the answer to `GET /v1/services/ID/verdict`."""
     unmet = tuple(map(str, found["unmet"]))
-    if found.get("run_by") is not None:
-        # The leader has judged a copy of the older code in the active replicas, because the standbys are not there yet.
-        unmet = (f"no replica of version {found['version']} has reported yet",)
-        return VerdictFacts(version=int(found["version"]), epoch=int(found["epoch"]), unmet=unmet)
     if not unmet and found["is_ready"] is not True:
         raise ValueError("the verdict is not ready, and gives no reason")
     return VerdictFacts(
@@ -249,58 +239,36 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         epoch=int(found["epoch"]),
         code=str(found["code"]),
         unmet=unmet,
-        codes=tuple(str(one["code"]) for one in found.get("problems", ())),
+        codes=tuple(str(one["code"]) for one in found["problems"]),
         is_blocked=bool(found["is_blocked"]),
         may_rehearse=bool(found["may_rehearse"]),
         is_rehearsed=found.get("rehearsed_at") is not None,
         lost=tuple(map(str, found["lost"])),
         pause_s=None if found["pause_s"] is None else float(found["pause_s"]),
-        reports=tuple(_trial_facts(one) for one in found["reports"] if one.get("canary") is not None),
+        reports=tuple(_canary_facts(one) for one in found["reports"] if one.get("canary") is not None),
     )
 
 
-def _trial_facts(report: JsonObject) -> CanaryFacts:
+def _canary_facts(report: JsonObject) -> CanaryFacts:
     """Convert the report of a replica. A raised output counts as newer even if it has not occurred."""
-    facts = canary_facts({"report": report["canary"], "unmet": ()})
+    canary = report["canary"]
+    counts, differences = list(canary["messages"].values()), canary["differences"]
+    seen = (
+        NewerSchema(id=int(one["schema_id"]), name=str(one["name"]), version=int(one["version"]))
+        for one in canary.get("newer", ())
+    )
     declared = (
         NewerSchema(id=int(one["schema"]), name=str(one["message"]), version=int(one["version"]))
         for check in report.get("contracts") or ()
         for one in check.get("conflicts", ())
         if one.get("is_newer") and one.get("is_assumed") and one["other"] == one["reader"]
     )
-    return replace(facts, newer=tuple(dict.fromkeys((*facts.newer, *declared))))
-
-
-def _rollback_check(found: JsonObject) -> RollbackCheck | None:
-    check, tried = found.get("rollback"), found["report"].get("way_back") or {}
-    if check is None:
-        return None
-    return RollbackCheck(
-        to=int(check["to"]),
-        epoch=int(check["epoch"]),
-        unmet=tuple(map(str, check["unmet"])),
-        is_final=any(reason in check["unmet"] for reason in tried.get("obstacles", ())),
-        lost=tuple(map(str, check["lost"])),
-    )
-
-
-def canary_facts(found: JsonObject) -> CanaryFacts:
-    """Convert the answer of a replica to `GET /canary`."""
-    report = found["report"]
-    counts = list(report["messages"].values())
-    differences = report["differences"]
     return CanaryFacts(
-        state=str(report["state"]),
         compared=sum(int(one["compared"]) for one in counts),
         different=sum(int(one["differing"]) for one in counts),
         expected=sum(int(one["expected"]) for one in counts),
-        unmet=tuple(str(reason) for reason in found["unmet"]),
         difference=_difference(differences[0]) if differences else "",
-        newer=tuple(
-            NewerSchema(id=int(one["schema_id"]), name=str(one["name"]), version=int(one["version"]))
-            for one in report.get("newer", ())
-        ),
-        rollback=_rollback_check(found),
+        newer=tuple(dict.fromkeys((*seen, *declared))),
     )
 
 

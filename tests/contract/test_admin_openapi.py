@@ -33,7 +33,6 @@ PROMISED = {
     ("post", "/v1/members/{member_id}/promote"),
     ("delete", "/v1/members/{member_id}"),
     ("delete", "/v1/services/{service_id}"),
-    ("post", "/v1/services/{service_id}/promote"),
     ("get", "/v1/services/{service_id}"),
     ("get", "/v1/services/{service_id}/verdict"),
     *(

@@ -169,17 +169,17 @@ def test_doctor_names_no_process_or_setting_that_the_operator_manages(kind, name
             "Start a corrected version: sequencer service canary start MODULE:CLASS --name risk --version 3",
             "Start a corrected version: kubectl edit sms risk",
         ),
-        ("Then: sequencer service canary promote risk --version 2", "Then: kubectl sequencer approve risk"),
+        ("Then: sequencer service promote risk --version 2", "Then: kubectl sequencer approve risk"),
         (
-            "Use `sequencer service canary rollback risk --to-version 1`.",
+            "Use `sequencer service rollback risk --to-version 1`.",
             "Use `kubectl sequencer rollback risk`.",
         ),
         (
-            "Or: sequencer service canary rollback risk --to-version 1 --may-lose",
-            "Or: kubectl sequencer rollback risk --may-lose",
+            "Or: sequencer service rollback risk --to-version 1 --accept Risk.held",
+            "Or: kubectl sequencer rollback risk --accept Risk.held",
         ),
         (
-            "Then: sequencer service canary promote risk --version 2 --may-lose",
+            "Then: sequencer service promote risk --version 2 --accept Risk.held",
             "Then: kubectl sequencer approve risk  # ...",
         ),
         ("Start one with `sequencer service canary start`.", "Start one with `kubectl edit sms risk`."),
@@ -213,7 +213,7 @@ def test_a_replica_that_needs_other_code_is_changed_in_its_resource_whatever_the
 
 
 def test_doctor_spells_the_remedies_of_a_service_from_their_steps():
-    step = Step("Then", "service canary promote", ("risk", "--version", "2"))
+    step = Step("Then", "service promote", ("risk", "--version", "2"))
     halted = doctor.Finding(doctor.Verdict.FAILED, "service_halted", "", "any words", steps=(step,))
     assert _adapted(halted, advice()).advice == "Then: kubectl sequencer approve risk --namespace trading"
     replaced = _adapted(doctor.Finding(doctor.Verdict.NOTE, "learner", "", steps=(step,)), advice())

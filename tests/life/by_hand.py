@@ -153,7 +153,6 @@ class ByHand:
     def promote(self, release, flags):
         """Promote a canary."""
         return self.run(
-            "canary",
             "promote",
             NAME,
             *BRIEF,
@@ -167,11 +166,11 @@ class ByHand:
 
     def rollback(self, flags):
         """Return to the version before."""
-        return self.run("canary", "rollback", NAME, *WAIT, *flags)
+        return self.run("rollback", NAME, *WAIT, *flags)
 
     def abort(self, release):
         """Withdraw a canary, and stop it."""
-        result = self.run("canary", "abort", NAME, "--version", release.version)
+        result = self.run("abort", NAME, "--version", release.version)
         if result.code == 0:
             self.remove(release.version)
         return result

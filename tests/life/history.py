@@ -2,11 +2,13 @@
 
 from dataclasses import replace
 
+from life import shell
 from life.by_hand import ByHand, Unit
 from life.log_facts import NAME
-from life.player import ANSWER_S, CONSENTS, EPOCHS, Player
+from life.player import ANSWER_S, EPOCHS, Player
 from life.releases import CHANGES, GOOD, LARGE, LUCKY, POISON, STRANGER, next_release
 from life.story import Violation, require
+from sequencer.verdict.consents import accept_words
 
 _SAFE = ("equal", "fee", "shape", "corrected")
 """Changes that need no rehearsal, so that `force-promote` may promote them."""
@@ -72,6 +74,9 @@ class History(Player):
         elif old is not None:
             self.site.remove(old.version)
         what, _, how = what.partition("+")
+        if not isinstance(self.site, ByHand):
+            # The operator starts only standbys.
+            what, how, has_previous = what.replace("wrong previous", "equal"), "", False
         change = what if what in CHANGES else "equal"
         if change == "random migration" and self.ground.setting.replicas == 1:
             # Only a second replica can reveal it.
@@ -157,8 +162,10 @@ class History(Player):
             self.properties.wishes.discard(release.version)
 
     def cancel(self, *_):
-        """Cancel the pending switch."""
-        if self._order(lambda: self.site.run("cancel", NAME)).code == 0 and not self._is_ambushing:
+        """Abort the pending switch, and leave the replicas of its version running."""
+        if self.log.read().pending is None and not self.log.awaits_end:
+            return
+        if self._order(lambda: self.site.run("abort", NAME)).code == 0 and not self._is_ambushing:
             require(self.log.pending is None, "success is true", "the cancelled switch is pending")
 
     def skip(self, what, _):
@@ -406,9 +413,8 @@ class History(Player):
             result = self.site.follow(words)
             if result is None or not result.is_refused:
                 return
-            advised = [one for one in CONSENTS if one in result.text and one not in words]
-            words = [*words, *advised]
-            self.properties.consents.update(versions if "--may-lose" in words else ())
+            words = [*words, *accept_words(shell.advised_consents(result.text, words))]
+            self.properties.consents.update(versions if shell.accepts_loss(words) else ())
             self.ground.run(1.0)
 
     # Faults.

@@ -18,6 +18,7 @@ from life.releases import AUDIT, DEPOSIT, HOLD
 from life.story import require
 from sequencer.errors import UnavailableError
 from sequencer.kubernetes import Kubectl
+from sequencer.verdict.consents import NO_WAY_BACK, accept_words, accepting
 from sequencer_operator.kube import Conflict
 from sequencer_operator.node_admin import NodeAdmin, OrderRefusedError
 from sequencer_operator.plan.names import credentials_name, members_name
@@ -28,7 +29,7 @@ from support.stepped.cluster import HOST
 KIND = "StateMachineService"
 WAIT = ("--wait", "4")
 DAY_S = 86_400
-_ORDERS = {"approve", "abort", "rollback", "skip", "take-over", "cancel"}
+_ORDERS = {"approve", "abort", "rollback", "skip"}
 
 
 class _Session:
@@ -153,9 +154,7 @@ class OnKubernetes:
 
     def run(self, *words):
         """Run `kubectl sequencer service ...`, without its tunnel."""
-        # The plugin passes these on only after a failed promotion.
-        reasons = [one["reason"] for one in self._resource.get("status", {}).get("conditions", ())]
-        if words[0] in ("take-over", "rewind") and "PromotionFailed" not in reasons:
+        if words[0] in ("take-over", "rewind"):
             return shell.Result(1, "")
         return self._history.command(["sequencer", "service", *map(str, words)], self._ground.flags)
 
@@ -172,13 +171,7 @@ class OnKubernetes:
         spec = {"clusterRef": "main", "image": f"bank:{release.digest[:8]}", "entrypoints": ["bank:Bank"]}
         spec |= {"version": release.version, "replicas": setting.replicas, "agree": setting.agree}
         spec |= {"clientSchemas": [DEPOSIT, HOLD, AUDIT], "args": ["--tick", "1"]}
-        spec["canary"] = {
-            "minMessages": 2,
-            "minSeconds": 0,
-            "expected": expected,
-            "inProcess": previous is not None,
-            "recompute": release.recomputes,
-        }
+        spec["canary"] = {"minMessages": 2, "minSeconds": 0, "expected": expected}
         old = self._objects.stored.get((KIND, NAME), {"kind": KIND, "metadata": {"name": NAME}})
         self._objects.put({**old, "spec": spec})
 
@@ -211,20 +204,22 @@ class OnKubernetes:
 
     def promote(self, release, flags):
         """Approve a version. The consents that a refusal may ask for are fields of the resource."""
-        consents = {"requireWayBack": False} if "--no-way-back" in flags else {}
-        names = ["*"] * ("--may-lose" in flags) + [one for one in flags if str(one).startswith("epochs:")]
-        consents |= {"mayLose": names} if names else {}
+        names = shell.accepted(flags)
+        consents = {"requireWayBack": False} if NO_WAY_BACK in names else {}
+        consents |= {"mayLose": names} if shell.accepts_loss(flags) else {}
         self._objects.patch(KIND, NAME, {"spec": {"canary": consents}})
         if self._resource["spec"]["version"] != release.version:
             return shell.Result(1, "")
         result = self._plugin("approve", NAME, "--wait", 3)
-        text = result.text.replace("requireWayBack", "--no-way-back").replace("mayLose", "--may-lose")
+        lost = self._resource["status"].get("canary", {}).get("lost", ())
+        text = result.text.replace("requireWayBack", f" {accepting(NO_WAY_BACK)}")
+        text = text.replace("mayLose", f" {accepting(*lost)}")
         return result._replace(text=text)
 
     def rollback(self, flags):
         """Return to the version before. If the refusal advises other steps first, take them."""
         history, line = self._history, self._history.properties.line
-        result = self._plugin("rollback", NAME, "--wait", 10, *(one for one in flags if one == "--may-lose"))
+        result = self._plugin("rollback", NAME, "--wait", 10, *accept_words(shell.accepted(flags)))
         if "sequencer abort" in result.text and self._plugin("abort", NAME, *WAIT).code == 0:
             history.canary = None
         elif "apply its manifest" in result.text and len(line) > 1:
@@ -277,8 +272,6 @@ class OnKubernetes:
         self._wants_correction = "Deploy corrected code as a spec.version above" in text
         self._ground.story.tell(f"the conditions say:\n{text}")
         commands = list(shell.quoted_commands(text))
-        if "If they say that they lack that log" in text and "can no longer be computed" in text:
-            return [[words for words in commands if {"rewind", "take-over"} & set(words)]]
         ways = [[words] for words in commands if _ORDERS & set(words)]
         # A skip needs nothing else, so it comes first.
         return sorted(ways, key=lambda way: "skip" not in way[0])

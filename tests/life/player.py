@@ -6,6 +6,7 @@ import shlex
 from collections import Counter
 from functools import partial
 
+from life import shell
 from life.announcement import announce
 from life.by_hand import ByHand
 from life.customer import Customer
@@ -15,6 +16,7 @@ from life.releases import Release, Rules, next_release
 from life.replay_check import check_replay
 from life.steps import BEFORE
 from life.story import Violation, require
+from sequencer.verdict.consents import accept_words
 
 ANSWER_S = 8.0
 """Time within which a service that works answers, also behind a restart of its node."""
@@ -22,8 +24,6 @@ _ABSENT = "to version {0}: no replica of version {0} is connected"
 EPOCHS = re.compile(r"epochs:[\d,-]*\d")
 INSIST_S = 40.0
 """Time within which a good switch must succeed."""
-CONSENTS = ("--no-way-back", "--may-lose", "--reinstate", "--readers-know", "--other-code")
-"""Options that the administrator adds if a refusal advises them."""
 
 
 class Player:
@@ -225,11 +225,11 @@ class Player:
             self.ground.run(0.11)
             if self._check().release == release or not self._is_target(release):
                 return
-            if "--may-lose" in flags:
+            if shell.accepts_loss(flags):
                 self.properties.consents.add(release.version)
             result = self._order(partial(give, flags), release.version)
-            advised = [one for one in CONSENTS if one in result.text and one not in flags]
-            self.counts.update(f"advised: {one}" for one in advised)
+            advised = [*accept_words(shell.advised_consents(result.text, flags))]
+            self.counts["advised: a loss"] += shell.accepts_loss(advised)
             # The old start script may have `--recompute`, which the advised command lacks.
             is_absent = attempt > 2 and release.recomputes and _ABSENT.format(release.version) in result.text
             if ("use neither --previous" in result.text or is_absent) and self.site.is_synchronous:
@@ -237,8 +237,6 @@ class Player:
             if attempt > 5 and "wait until they have run" in result.text:
                 self.story.tell("two hours pass, so that the pending timers run")
                 self.ground.jump(7200)
-            if (epochs := EPOCHS.search(result.text)) and epochs[0] not in flags:
-                advised += ["--accept", epochs[0]]
             if "--to-version" in result.text and "--to-version" not in flags:
                 advised += ["--to-version", str(release.version)]
             flags, pause_s = flags + advised, 0.0 if advised else min(0.05 * 2**attempt, 3.0)

@@ -5,13 +5,16 @@ import functools
 import io
 import re
 import shlex
+from itertools import pairwise
 from typing import NamedTuple
 
 import typer.main
 from sequencer.cli.app import make_app, run_app
+from sequencer.verdict.consents import CONDITIONS
 
 _QUOTED = re.compile(r"`((?:kubectl )?sequencer [^`]+)`")
 _REMEDY = re.compile(r"^  (.+?): ((?:kubectl )?sequencer [^`\n]+)$", re.MULTILINE)
+_ACCEPT = re.compile(r"--accept ((?:'[^']*'|\"'\")+|[\w:,.-]*\w)")
 
 SWITCHED = re.compile(r"version \d+ answers")
 
@@ -55,6 +58,22 @@ def run(words):
 def quoted_commands(text):
     """Return the commands in the sentences of a text, as lists of words."""
     return [shlex.split(one) for one in _QUOTED.findall(text)]
+
+
+def accepted(words):
+    """Return the names that a command line accepts."""
+    return [name for flag, name in pairwise(words) if flag == "--accept"]
+
+
+def advised_consents(text, words=()):
+    """Return the names that a text advises to accept, unless a command line has them."""
+    names = (shlex.split(one)[0] for one in _ACCEPT.findall(" ".join(text.split())))
+    return [one for one in dict.fromkeys(names) if one not in accepted(words)]
+
+
+def accepts_loss(words):
+    """Return whether a command line accepts the loss of data."""
+    return any(one not in CONDITIONS and not one.startswith("epochs:") for one in accepted(words))
 
 
 def remedies(text):

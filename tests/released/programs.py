@@ -43,6 +43,10 @@ STEPS: Final[tuple[Step, ...]] = (
         "canary promote accounts\npython",
         "canary promote accounts --min-messages 1 --min-seconds 0\npython",
     ),
+    *(
+        Step(f"`service {verb}`", "guides/canary.md", f"service canary {verb}", f"service {verb}")
+        for verb in ("promote", "rollback")
+    ),
 )
 """The only changes that the recorded programs may need."""
 

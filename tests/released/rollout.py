@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Callable, Sequence
 
-from released.build import Build
+from released.build import CURRENT, Build
 from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_replica
 from sequencer.cli.exits import ExitCode
 from support.processes.dev_cluster import wait_for
@@ -70,7 +70,7 @@ class Rollout:
 
         def look() -> bool | None:
             nonlocal refusal
-            done = run_command(build, [*self._command("promote"), *_BRIEF])
+            done = run_command(build, [*self._command(build, "promote"), *_BRIEF])
             refusal = done.stderr
             return True if done.returncode == ExitCode.OK else None
 
@@ -82,10 +82,12 @@ class Rollout:
 
     def roll_back(self, build: Build) -> str:
         """Return to the code of version 1 with the command of one build; return its error, or nothing."""
-        done = run_command(build, self._command("rollback"))
+        done = run_command(build, self._command(build, "rollback"))
         return "" if done.returncode == ExitCode.OK else done.stderr or f"exit code {done.returncode}"
 
-    def _command(self, name: str) -> list[str]:
+    def _command(self, build: Build, name: str) -> list[str]:
+        if build == CURRENT:
+            return ["service", name, SERVICE, *self._cluster.access, *self._cluster.admin_access]
         states = [word for replica in self.new for word in ("--state", str(replica.state))]
         return ["service", "canary", name, SERVICE, *states, *self._cluster.access]
 
@@ -115,7 +117,7 @@ def promote_standby(
         publish()
         words = [
             "service",
-            "canary",
+            *["canary"] * (build != CURRENT),
             "promote",
             service,
             *_BRIEF,

@@ -40,7 +40,7 @@ class Scene(History):
 
     def switch(self, verb, service=SHOP):
         """Promote or roll back, which must succeed."""
-        result = self.site.run("service", "canary", verb, service, *BRIEF * (verb == "promote"))
+        result = self.site.run("service", verb, service, *BRIEF * (verb == "promote"))
         assert result.code == 0, result.text
         self.trade(0.6)
 

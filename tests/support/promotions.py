@@ -3,7 +3,7 @@
 from sequencer.canary import Gates
 
 BRIEF = ("--min-messages", "1", "--min-seconds", "0", "--max-starts", "0")
-"""Flags for `canary promote` and `canary status`. A later flag overrides them."""
+"""Flags for `promote` and `canary status`. A later flag overrides them."""
 
 
 def brief(**gates):
@@ -12,9 +12,9 @@ def brief(**gates):
 
 
 def with_brief(words):
-    """Add `BRIEF` to a command line if it is a `canary promote` or a `canary status`."""
+    """Add `BRIEF` to a command line if it is a `promote` or a `canary status`."""
     words = list(words)
-    for index in range(len(words) - 1):
-        if words[index] == "canary" and words[index + 1] in ("promote", "status"):
-            return [*words[: index + 2], *BRIEF, *words[index + 2 :]]
+    for index, word in enumerate(words):
+        if word == "promote" or (word == "status" and words[index - 1] == "canary"):
+            return [*words[: index + 1], *BRIEF, *words[index + 1 :]]
     return words

@@ -18,7 +18,6 @@ STILL_RUN: Final = f"{NO_SKIP}, because a service that is not strict still runs 
 """Prefix of a halt reason if a handler does not return."""
 SKIPS_MESSAGES: Final = "so it would skip acknowledged messages"
 """Suffix of the reason for refusing a version that cannot decode the newest schema versions in the log."""
-STATE_NOT_COMPARED: Final = "it has not compared the state yet"
 
 
 class Wording(Enum):
@@ -32,8 +31,6 @@ class Wording(Enum):
     # A released replica sends neither `WayBack.of_messages` nor `CanaryReport.broken`.
     OF_MESSAGES = f"{SKIPS_MESSAGES}$| messages of type "
     BROKEN_BY_NEW_CODE = r" \(after inputs that the new code has handled\)$"
-    # A released leader does not send `Verdict.awaits_round`.
-    AWAITS_ROUND = STATE_NOT_COMPARED
 
     # A released node prints a version as the log encodes it.
     LOGGED_VERSION = r"(?<=service )(\d+)( with version )(\d{1,20})\b"
@@ -58,7 +55,6 @@ class Wording(Enum):
     # Nor does it write the `facts` of a condition.
     LOST_MEMBER = r"\(member (\d+)\)"
     BLOCKED_MEMBER = r"^Member (\d+) "
-    HALTED_VERSION = r"^Version (\d+) "
 
     # A sentence in a condition that the overview leaves out, because it prints the next command.
     KUBECTL_ADVICE = r" [A-Z][^.`]* with `kubectl [^`]*`\."

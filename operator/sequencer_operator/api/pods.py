@@ -180,9 +180,9 @@ class Mount(Model):
             max_length=200,
             json_schema_extra=rules(
                 rule(
-                    "!self.matches('^/((etc|opt|var|var/lib)$|(etc|opt|var/lib)/sequencer|(tmp|previous)(/|$))')",
+                    "!self.matches('^/((etc|opt|var|var/lib)$|(etc|opt|var/lib)/sequencer|tmp(/|$))')",
                     "the path of a mount must not cover or enter /etc/sequencer*, /opt/sequencer*, "
-                    "/var/lib/sequencer*, /tmp or /previous: choose another one, such as /etc/app",
+                    "/var/lib/sequencer* or /tmp: choose another one, such as /etc/app",
                 ),
                 rule(
                     "!self.matches('^/(app|usr|usr/local|(usr/|usr/local/)?(bin|lib))$')",

@@ -4,6 +4,7 @@ from enum import StrEnum
 from typing import Annotated, Final, Literal
 
 from pydantic import ConfigDict, Field, model_validator
+from pydantic.fields import FieldInfo
 
 from sequencer_operator.api.common import (
     IS_KNOWN,
@@ -185,6 +186,12 @@ class OutsideGate(Model):
     """If set, `url` is a Prometheus server, and this expression must return no series, as in an alert."""
 
 
+def _gone(is_unset: str, name: str, step: str) -> FieldInfo:
+    """Refuse a field of release 0.4.0 with its upgrade step. The API server would drop an unknown one."""
+    found: FieldInfo = Field(json_schema_extra=rules(rule(is_unset, f"Remove spec.canary.{name}. {step}")))
+    return found
+
+
 class Canary(Model):
     """Conditions under which a new version takes over from the active one. A change of `version` starts it."""
 
@@ -196,8 +203,6 @@ class Canary(Model):
     """Messages of each type that each replica must have compared, of the types that occurred."""
     min_seconds: Annotated[int, Field(ge=0, le=30 * 86400)] = 60
     """Minimum duration of the comparison."""
-    max_differences: Annotated[int, Field(ge=0, le=10**9)] = 0
-    """With `recompute`: messages that may get other outputs than in the log, besides `expected`."""
     max_latency_percent: Annotated[int, Field(ge=0, le=10000)] = 0
     """Largest 99th percentile of the time for one message, in percent of the active version's; 0 for no limit."""
     max_starts: Annotated[int, Field(ge=0, le=1000)] = 3
@@ -210,12 +215,18 @@ class Canary(Model):
     """Other systems that must allow the promotion."""
     may_lose: Annotated[list[Annotated[str, Field(min_length=1, max_length=256)]], Field(max_length=64)] = []
     """Data that the new version may drop, as `status.canary.lost` names it."""
-    in_process: bool = False
-    """Also run the active version's code in the new replicas, so that the pause of the switch does not grow with the
-    state. They need twice the CPU and memory. With other packages or another Python, the state is transferred."""
-    recompute: bool = False
-    """Compute the state from the start of the log with the new rules, instead of continuing it. Past messages that
-    would have got other answers count as differences."""
+    in_process: Annotated[
+        bool, _gone("!self", "inProcess", "Keep a large state in tables for a short pause")
+    ] = False
+    """Refused if set: no replica runs the code of another version."""
+    recompute: Annotated[
+        bool, _gone("!self", "recompute", "Promote the new version, and then run `kubectl sequencer repair`")
+    ] = False
+    """Refused if set: `kubectl sequencer repair` computes the state again."""
+    max_differences: Annotated[
+        int, _gone("self == 0", "maxDifferences", "Declare intended differences in spec.canary.expected")
+    ] = 0
+    """Refused if set: only `expected` excuses a difference."""
 
 
 class StateMachineServiceSpec(Model):
@@ -386,8 +397,6 @@ class ActiveVersion(Model):
 
     version: int
     """Version whose code answers."""
-    run_by: int | None = None
-    """Version whose replicas run this code, after a return; empty if it has replicas of its own."""
     epoch: int = 0
     """Epoch of the service in the log."""
     strict: bool = False

@@ -26,7 +26,6 @@ from sequencer_operator.plan.actions import (
     ReleaseStore,
     ServiceOrder,
     SetFinalizer,
-    SwitchVersion,
     TransferLeadership,
 )
 from sequencer_operator.plan.facts import Owner
@@ -96,8 +95,6 @@ class Applier:
                 await _given(orders).close(action.leader)
             case FinalizeVersion():
                 await _given(orders).finalize(leader=action.leader, version=action.version)
-            case SwitchVersion():
-                await _given(orders).switch_version(action)
             case ServiceOrder() | LogOrder():
                 await _given(orders).order_service(action)
             case _:
@@ -139,9 +136,6 @@ def describe(action: Action) -> str:
             return f"ReleaseStore {action.store or 'all'} ({action.reason})"
         case FinalizeVersion():
             return f"FinalizeVersion {action.version} ({action.reason})"
-        case SwitchVersion():
-            runner = "" if action.run_by is None else f", run by version {action.run_by}"
-            return f"SwitchVersion to {action.version}{runner} after epoch {action.epoch} ({action.reason})"
         case ServiceOrder():
             version = f" version {action.body['version']}" if "version" in action.body else ""
             return f"ServiceOrder {action.route}{version} ({action.reason})"
@@ -192,7 +186,6 @@ def _object_of(owner: Owner, action: Action) -> tuple[str, str]:
             | FinalizeVersion()
             | ReleaseStore()
             | CloseCluster()
-            | SwitchVersion()
             | ServiceOrder()
             | LogOrder()
         ):

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from sequencer_operator.node_admin import NodeAdmin, NodeLease, OrderRefusedError
-from sequencer_operator.plan.actions import ChangeMember, LogOrder, ReleaseStore, ServiceOrder, SwitchVersion
+from sequencer_operator.plan.actions import ChangeMember, LogOrder, ReleaseStore, ServiceOrder
 
 logger = logging.getLogger(__name__)
 
@@ -142,17 +142,6 @@ class Orders:
         address = self._endpoints[action.leader]
         await self._order(
             action.leader, lambda lease: self._admin.change_member(address, self._token, action, lease=lease)
-        )
-
-    async def switch_version(self, action: SwitchVersion) -> None:
-        """Promote a version of a service.
-
-        Raises:
-            OrderRefusedError: As for `transfer`.
-        """
-        address = self._endpoints[action.leader]
-        await self._order(
-            action.leader, lambda lease: self._admin.switch_version(address, self._token, action, lease=lease)
         )
 
     async def order_service(self, action: ServiceOrder | LogOrder) -> None:

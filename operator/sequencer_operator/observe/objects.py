@@ -91,7 +91,6 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         last_error="".join(said.splitlines()[-1:])[:_TROUBLE_MAX],
         last_code="".join(_FAILURE.findall(said)[-1:]),
         image_id=own.get("imageID", ""),
-        rejects_standby=_rejects_standby(own),
     )
 
 
@@ -240,11 +239,6 @@ def _said(ended: JsonObject) -> str:
         return f"{said[:end]}\n{note[1]}"
     crash = _CRASH.match(said[end:])
     return said if crash is None else f"{said[:end]}{crash[1]}: «…»"
-
-
-def _rejects_standby(container: JsonObject) -> bool:
-    ends = ((container.get(state) or {}).get("terminated") or {} for state in ("state", "lastState"))
-    return any(Wording.NO_STANDBY.is_in(ended.get("message") or "") for ended in ends)
 
 
 def _trouble(

@@ -22,7 +22,6 @@ from sequencer_operator.observe.volumes import read_lost_claims
 from sequencer_operator.plan.cluster.identity import cluster_id_of, parse_identity
 from sequencer_operator.plan.cluster.loss import replaces_lost
 from sequencer_operator.plan.facts import Identity, NodeFacts, PodFacts
-from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS, CanaryFacts
 from sequencer_operator.plan.names import (
     DEPLOYMENT_LABEL,
     FOLLOWS_LABEL,
@@ -49,9 +48,7 @@ from sequencer_operator.plan.service.drills import open_drill
 from sequencer_operator.plan.service.first_start import first_finalization_by
 from sequencer_operator.plan.service.image_canary import canary_name
 from sequencer_operator.plan.service.network_policy import is_guarded, policy_name
-from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.plan.service.rollout import all_references
-from sequencer_operator.plan.service.verdicts import as_query, canary_gates
 from sequencer_operator.plan.service_facts import ServiceFacts
 from sequencer_operator.plan.times import created_at
 from sequencer_operator.plan.wordings import Wording
@@ -181,11 +178,8 @@ async def observe_service(
     leaders = [node for node in nodes.values() if node.leader == node.id]
     if (leader := max(leaders, key=lambda node: node.term, default=None)) is not None:
         facts = await _ask_leader(client, endpoints[leader.id], token, leader, facts)
-    if facts.others or is_rollback_open(facts):
-        facts = await _with_reports(admin.to(channel, own), facts, addresses)
-        reports = (*facts.reports, *(() if facts.verdict is None else facts.verdict.reports))
-        if any(report.newer for report in reports if report is not None):
-            facts = replace(facts, readers=await _read_readers(api, admin, channel, facts))
+    if facts.verdict is not None and any(report.newer for report in facts.verdict.reports):
+        facts = replace(facts, readers=await _read_readers(api, admin, channel, facts))
     return ObservedService(facts, token, endpoints, client)
 
 
@@ -233,7 +227,7 @@ async def _precedence(api: KubeApi, namespace: str, service: str) -> Callable[[s
         # The pods of the first version have no such label.
         return labels.get(VERSION_LABEL) in {
             None,
-            str(active[owner].get("runBy") or active[owner].get("version")),
+            str(active[owner].get("version")),
         }
 
     return goes_first
@@ -285,8 +279,8 @@ async def _ask_leader(
         )
     wanted = logged_name(facts.owner.name, facts.spec)
     log = next((one for one in leader.services if wanted in {one.name, one.id}), None)
-    if log is None or leader.cluster_version < VERSION_WITH_TRANSFERS:
-        return replace(facts, log=log, leader=leader.id, cluster_version=leader.cluster_version)
+    if log is None:
+        return replace(facts, leader=leader.id, cluster_version=leader.cluster_version)
     view = await admin.read_path(address, token, f"/v1/services/{log.id}")
     # Only a leader lists the reports.
     if view is None or view.get("reports") is None:
@@ -303,26 +297,6 @@ def _with_holder(facts: ServiceFacts) -> ServiceFacts:
     pods = tuple(replace(pod, is_active=pod.name.rpartition("-")[2] == instance) for pod in facts.pods)
     extra = tuple(replace(pod, is_active=instance == "canary") for pod in facts.canary_pods)
     return replace(facts, pods=pods, canary_pods=extra)
-
-
-async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[str, str]) -> ServiceFacts:
-    """Add the reports of replicas with the code of previous versions: those in the resource, and the active ones."""
-    # The check of a rollback costs each replica a copy of its state.
-    query = as_query(canary_gates(facts) | ({"rollback": True} if is_rollback_open(facts) else {}))
-
-    async def read(pod: PodFacts) -> CanaryFacts | None:
-        return await admin.read_canary(addresses[pod.name], query) if addresses[pod.name] else None
-
-    async def read_all(pods: tuple[PodFacts, ...]) -> tuple[CanaryFacts | None, ...]:
-        return tuple(await asyncio.gather(*map(read, pods)))
-
-    runner = None if facts.log is None else facts.log.runner
-    active = next((one for one in facts.others if one.version == runner and one.lane.previous), None)
-    own, theirs = await asyncio.gather(
-        read_all(facts.pods if facts.lane.previous else ()), read_all(() if active is None else active.pods)
-    )
-    others = tuple(replace(one, reports=theirs) if one is active else one for one in facts.others)
-    return replace(facts, reports=own, others=others)
 
 
 async def _with_uploads(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[str, str]) -> ServiceFacts:

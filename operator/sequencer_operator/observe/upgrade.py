@@ -27,10 +27,10 @@ async def read_obstacles(
     views = await asyncio.gather(
         *(client.read_path(address, token, f"/v1/services/{one}") for one in services)
     )
-    in_process = [
-        one["metadata"]["name"]
+    fields = [
+        (one["metadata"]["name"], field)
         for one in await api.list("StateMachineService", facts.owner.namespace)
-        if one["spec"].get("clusterRef") == facts.owner.name
-        and (one["spec"].get("canary") or {}).get("inProcess")
+        for field in ("inProcess", "recompute")
+        if one["spec"].get("clusterRef") == facts.owner.name and (one["spec"].get("canary") or {}).get(field)
     ]
-    return tuple(find_obstacles(status, dict(zip(services, views, strict=True)), in_process=in_process))
+    return tuple(find_obstacles(status, dict(zip(services, views, strict=True)), fields=fields))

@@ -166,21 +166,6 @@ class CloseCluster:
 
 
 @dataclass(frozen=True, kw_only=True)
-class SwitchVersion:
-    """Have a version answer from now on whose replicas have the code of the active one, and so its state."""
-
-    leader: int
-    service: int
-    """Id of the service in the log."""
-    version: int
-    run_by: int | None
-    """Version whose replicas run the code, for a return."""
-    epoch: int
-    """Newest epoch that was observed. The leader refuses the request if there is a newer one."""
-    reason: Reason
-
-
-@dataclass(frozen=True, kw_only=True)
 class ServiceOrder:
     """Have the leader append a record about the versions of a service. It checks the request again."""
 
@@ -230,7 +215,6 @@ Action = (
     | FinalizeVersion
     | ReleaseStore
     | CloseCluster
-    | SwitchVersion
     | ServiceOrder
     | LogOrder
     | SetFinalizer

@@ -19,8 +19,8 @@ class Advice(NamedTuple):
 
 CODE_MISSING = Advice(
     "CodeMissing",
-    "The operator does not know the image of that version: follow `Bring a service back` in "
-    "docs/guides/kubernetes-services.md.",
+    "The stored state needs the code of an earlier version. Follow `Migrate an old backup` in "
+    "docs/guides/backup-and-restore.md, and restore it again.",
 )
 DATA_LOST = Advice(
     "DataLost",

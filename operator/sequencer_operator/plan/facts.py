@@ -191,8 +191,6 @@ class PodFacts:
     """Code of the problem with which that process has ended; empty from earlier releases."""
     image_id: str = ""
     """Image that its container runs, as the kubelet names it, with a digest; empty before the first start."""
-    rejects_standby: bool = False
-    """Its container has ended because it does not know `--standby`, as images of releases before 0.3.0."""
 
     def is_older(self, change: datetime | None) -> bool:
         """Return whether the pod may have started before a change. Kubernetes records whole seconds."""

@@ -36,7 +36,7 @@ class LoggedSwitch:
 
     @property
     def is_transfer(self) -> bool:
-        """Whether the log decides on the conversion. Otherwise it is a switch by a frame, as in release 0.2.0."""
+        """Whether the log decides on the conversion. Otherwise it is a switch by a frame."""
         return self.method in {"transfer", "in_process"}
 
 
@@ -60,11 +60,9 @@ class LoggedService:
     name: str
     version: int
     """Version whose code answers."""
-    run_by: int | None
-    """Version whose replicas run this code, after a return."""
     epoch: int
     newest_epoch: int
-    """Newest announced epoch; 0 if the node does not support versions that continue the state of others."""
+    """Newest announced epoch."""
     is_open: bool = False
     """The leader says that no switch ends the current epoch. Newer epochs were cancelled then."""
     halt: Halt | None = None
@@ -82,8 +80,6 @@ class LoggedService:
     """The current epoch is strict; never before cluster version 5."""
     active_replicas: int = 0
     """Connected replicas of the active version that have not stopped."""
-    is_released: bool | None = None
-    """Whether a replica of the active version is of a release before 0.3.0; None while none is connected."""
     history: tuple[LoggedSwitch, ...] = ()
     """Newest switches, oldest first; empty before `VERSION_WITH_TRANSFERS`."""
     base_epoch: int = 0
@@ -122,11 +118,6 @@ class LoggedService:
         is_pending = any(one.outcome == "pending" for one in self.history)
         return is_pending or (self.newest_epoch > self.epoch and not self.is_open)
 
-    @property
-    def runner(self) -> int:
-        """Version whose replicas answer."""
-        return self.version if self.run_by is None else self.run_by
-
 
 @dataclass(frozen=True, kw_only=True)
 class LoggedReader:
@@ -151,38 +142,16 @@ class NewerSchema:
 
 
 @dataclass(frozen=True, kw_only=True)
-class RollbackCheck:
-    """Result of a rollback that one replica has tried on a copy of its current state."""
-
-    to: int
-    """Version that answered before the active one, according to the log; 0 if the replica does not know it."""
-    epoch: int
-    """Epoch that was checked."""
-    unmet: tuple[str, ...] = ()
-    """Why the rollback is not allowed now, as sentences without a full stop."""
-    is_final: bool = False
-    """The check has found an obstacle. Otherwise `unmet` may only say that the check has not ended."""
-    lost: tuple[str, ...] = ()
-    """Data that the older code would drop."""
-
-
-@dataclass(frozen=True, kw_only=True)
 class CanaryFacts:
     """Report of one replica of a new version."""
 
-    state: str
-    """`reading`, `comparing`, `failed`, `active` or `returned`."""
     compared: int
     different: int
     expected: int
-    unmet: tuple[str, ...]
-    """Conditions that the replica does not meet, as sentences without a full stop."""
     difference: str
     """First difference, as a sentence; empty for none."""
     newer: tuple[NewerSchema, ...] = ()
     """Outputs in a higher schema version than before."""
-    rollback: RollbackCheck | None = None
-    """None unless a rollback is requested, and for replicas of release 0.2.0, which cannot check one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -197,7 +166,7 @@ class VerdictFacts:
     unmet: tuple[str, ...] = ()
     """What prevents the switch, as sentences without a full stop."""
     codes: tuple[str, ...] = ()
-    """The code of each of them; empty from a leader up to release 0.3.0."""
+    """The code of each of them."""
     is_blocked: bool = False
     """Waiting does not help."""
     may_rehearse: bool = False

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Literal
 
 from sequencer_operator.api.cluster import Backup, Placement
 from sequencer_operator.api.common import JsonObject
@@ -17,7 +16,6 @@ from sequencer_operator.plan.facts import (
     SetFacts,
 )
 from sequencer_operator.plan.log_facts import (
-    CanaryFacts,
     LoggedReader,
     LoggedService,
     PerformanceFacts,
@@ -30,15 +28,6 @@ from sequencer_operator.plan.steps import Place
 
 
 @dataclass(frozen=True, kw_only=True)
-class PreviousVersion:
-    """Version whose state a later one continues."""
-
-    version: int
-    image: str
-    entrypoints: tuple[str, ...]
-
-
-@dataclass(frozen=True, kw_only=True)
 class Lane:
     """Replicas of one version of a service."""
 
@@ -46,14 +35,10 @@ class Lane:
     """Name of the StatefulSet; empty for that of the service."""
     first_replica: int = 0
     """Number of the first replica. No two versions have equal numbers."""
-    previous: tuple[PreviousVersion, ...] = ()
-    """Versions whose code the replicas have too, oldest first. Only switches without a transfer need it."""
-    start: Literal["", "standby", "recompute"] = ""
-    """Flag with which a new version without `previous` is started: it waits for a transfer, or computes its state."""
+    start: str = ""
+    """`standby` if the replicas have begun beside another version; release 0.4.0 has also written `recompute`."""
     is_in_process: bool = False
-    """The standbys were started with the code of the version before them; see `ServiceFacts.copied`."""
-    released: str = ""
-    """Image that has turned out not to know `--standby`; empty for none."""
+    """Release 0.4.0 has written this into the template's hash. It has no other effect."""
     expected: tuple[str, ...] = ()
     """Intended differences from the version before, as arguments of the replicas."""
     gates: tuple[str, ...] = ()
@@ -70,8 +55,6 @@ class OtherVersion:
     entrypoints: tuple[str, ...]
     set: SetFacts
     pods: tuple[PodFacts, ...]
-    reports: tuple[CanaryFacts | None, ...] = ()
-    """Reports of its pods, in their order; only read for an active version with the code of previous ones."""
     code: JsonObject | None = None
     """Fields of the spec that belong to this version; None if its StatefulSet does not record them."""
 
@@ -147,8 +130,6 @@ class ServiceFacts:
     lane: Lane = Lane()
     pinned_image: str = ""
     """`spec.image` with the digest that the log names, for new pods; empty to use `spec.image`."""
-    copied: PreviousVersion | None = None
-    """Version whose code new pods need for a switch inside their process. Its removal restarts no pod."""
     is_fixed: bool = False
     """The spec of this version is not known any more, so its StatefulSet keeps its template."""
     others: tuple[OtherVersion, ...] = ()
@@ -158,12 +139,10 @@ class ServiceFacts:
     reader: LoggedReader | None = None
     """The same for a reader."""
     leader: int | None = None
-    reports: tuple[CanaryFacts | None, ...] = ()
-    """Reports of pods that have the code of previous versions, in their order; None if a pod does not answer."""
     verdict: VerdictFacts | None = None
     """The leader's verdict on the version that may answer next; None if it has given none."""
     performance: PerformanceFacts | None = None
-    """The leader's verdicts on performance; None without a leader, and for releases before 0.3.0."""
+    """The leader's verdicts on performance; None without a leader."""
     readers: dict[str, dict[int, int]] = field(default_factory=dict)
     """Newest schema versions that other services of the cluster read, by service and schema id."""
     primary: MemberReport | None = None

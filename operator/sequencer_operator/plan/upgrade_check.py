@@ -29,7 +29,7 @@ ON_KUBERNETES: Final = {
     "upgrade_frame_switch": "Wait until the switch has ended. The status of the service says what it waits for.",
     "upgrade_lenient": _NEXT_VERSION,
     "upgrade_old_code": _NEXT_VERSION,
-    "upgrade_old_canary": "With release 0.4.0, remove spec.canary.inProcess, and let a running canary end.",
+    "upgrade_old_canary": "With release 0.4.0, remove inProcess and recompute from spec.canary, and let a canary end.",
     UNKNOWN: "Wait until the cluster and its services are ready, or delete a service that you no longer use.",
 }
 """The step for each code, where the operator runs the programs."""
@@ -58,17 +58,18 @@ def services_to_view(leader: Json) -> list[int]:
 
 
 def find_obstacles(
-    leader: Json | None, views: Mapping[int, Json | None], *, in_process: Sequence[str] = ()
+    leader: Json | None, views: Mapping[int, Json | None], *, fields: Sequence[tuple[str, str]] = ()
 ) -> list[Obstacle]:
     """Return all that prevents an upgrade to this release, in the order in which to remove it.
 
     Args:
         leader: The leader's answer to `GET /v1/status`; None if there is none.
         views: Its answers to `GET /v1/services/ID`, by id; None or missing without an answer.
-        in_process: On Kubernetes, the resources with `spec.canary.inProcess`.
+        fields: On Kubernetes, each resource with a field of `spec.canary` that this release refuses.
     """
     found = [
-        Obstacle("upgrade_old_canary", f"Service {one} has spec.canary.inProcess.", ()) for one in in_process
+        Obstacle("upgrade_old_canary", f"Service {name} has spec.canary.{field}.", ())
+        for name, field in fields
     ]
     if leader is None:
         step = Advice("Repeat the check once the cluster has a leader.")

@@ -28,8 +28,6 @@ class Wording(Enum):
     # Advice for a shell: in the verdicts of a released leader, and in texts that a verdict quotes.
     COMMAND = r"`sequencer ([^`]+)`"
     EXPECT_FLAG = r"`--expect '?([^.=`]+)\.?([^=`]*)=REASON'?`"
-    # A released leader sends no codes with its verdict on a switch.
-    NO_WAY_BACK = "there is no way back|a return to the previous version would lose"
 
     # Reasons of halted replicas, if they or the leader are released ones.
     HALT_NEEDS_CODE = f"^{_NO_SKIP}"
@@ -37,7 +35,6 @@ class Wording(Enum):
     CODE_MISSING = "lacks the code of version|with the code of that version"
 
     # Last words of released replicas, gateways and readers.
-    NO_STANDBY = r"No such option\W+--standby"
     WRONG_PORT = "clients cannot reach it at port"
     CODE_DIFFERS = "has changed, and differs from"
     CODE_UNCHECKED = "has changed, and cannot be checked"
@@ -48,7 +45,6 @@ class Wording(Enum):
     PACKAGE_MISSING = "cannot be imported: ModuleNotFoundError"
     WRONG_KIND = " is not a (state machine|gateway|reader)| is no (StateMachine|Gateway)"
     CONFIG_FILE = r"--config|/(gateway|reader)\.toml"
-    RECOMPUTE_FLAG = "--recompute"
     STORE_FLAG = "--store"
 
     # Released images report a missing driver of PostgreSQL as a wrong configuration.
@@ -98,7 +94,6 @@ _CODES: Final = {
     Wording.PACKAGE_MISSING: "package_missing",
     Wording.WRONG_KIND: "wrong_kind",
     Wording.CONFIG_FILE: "wrong_config",
-    Wording.RECOMPUTE_FLAG: "cannot_recompute",
     Wording.CODE_UNCHECKED: "code_unchecked",
     Wording.STORE_FLAG: "store_needed",
 }

@@ -92,3 +92,6 @@
 - {what: a label with a space, kind: SequencerCluster, spec: {pod: {labels: {team: pay ments}}}, says: should match}
 - {what: the port of the metrics, kind: StateMachineService, spec: {kind: Gateway, network: {port: 9464}}, says: network.port must not be 9464}
 - {what: a mount with a detour, kind: StateMachineService, spec: {mounts: [{secret: a, path: /etc/app/../sequencer-tls}]}, says: should match}
+- {what: the former field inProcess, kind: StateMachineService, spec: {canary: {inProcess: true}}, says: Remove spec.canary.inProcess}
+- {what: the former field recompute, kind: StateMachineService, spec: {canary: {recompute: true}}, says: Remove spec.canary.recompute}
+- {what: the former field maxDifferences, kind: StateMachineService, spec: {canary: {maxDifferences: 5}}, says: Remove spec.canary.maxDifferences}

@@ -66,7 +66,7 @@ MUTATIONS = {
     ),
     "link-is-applied-to-the-wrong-tables": Mutation(omit(), always(False), hint=20, needs="attribute"),
     # Ways out.
-    "divergence-needs-the-whole-past": Mutation(replace("[*_, again]", "[again]"), hint=233, needs="rule"),
+    "divergence-needs-the-whole-past": Mutation(replace("_ or fallback", "fallback"), hint=233, needs="rule"),
     # Calls.
     "only-the-last-calls-survive-a-reconnect": Mutation(
         borrow("_(waiting)"),

@@ -27,7 +27,7 @@ OPTIONAL_FIELD = "renamed field with a default"
 CHANGED_RULE = "changed rule under an unchanged version"
 """Wallets may debit one cent more, unless a check of its code had a debit to compare."""
 TWO_IMAGES = "two images under one version"
-"""If no replica can compute their log again, the totals of that service may jump once, at a switch with --may-lose."""
+"""If no replica can compute their log again, the totals of that service may jump once, at a switch with a consent."""
 _BOOKS = {WALLETS: (PAID, CLOSED), SHOP: (SETTLED,), AUDIT: (NOTED,)}
 
 

@@ -12,12 +12,13 @@ from life.application.customer import Customer
 from life.application.images import Image, edit
 from life.application.oracle import NEVER, PAID, PAY, READER, SERVICES, SHOP, WALLETS, Books, Entry
 from life.application.site import Site, Unit
-from life.player import CONSENTS
 from life.story import Violation, require
 from sequencer import errors
 from sequencer._records._bodies import read_record
 from sequencer.service._code_acceptance import PATIENCE_S
 from sequencer.types import FrameKind, service_id
+from sequencer.verdict.consents import CONDITIONS, accept_words
+from sequencer.verdict.service_facts import DISPUTED_ANSWERS
 from support.promotions import with_brief
 
 _NAMES = {service_id(name): name for name in SERVICES}
@@ -25,16 +26,16 @@ _TOLD = (FrameKind.SKIP, FrameKind.PROMOTE, FrameKind.DIVERGENCE_REPORT, FrameKi
 _PAUSES_S = (0.1, 1.3, 3.0, 8.0)
 """Waits for the books, between which the administrator looks at the status."""
 _HALTS = ("halted", "diverged", "reader_stopped")
+
 _ROUNDS_MAX = 8
 """Rounds of advice in a row that may fail to move a cent."""
 _REPAIRS_MAX = 150
-_CONSENTS = tuple(one for one in CONSENTS if one != "--may-lose")
 _FIRST = re.compile(r"Deploy (?:service|reader) (\w+) first")
 _CONVERTS_OTHERWISE = "Put the `@migrates` methods back"
 _MIGRATE = "Convert attributes in a method marked with `@migrates`"
 _KEEP_HANDLER = "would lose waiting messages of type Closed. Keep the handlers"
 _DEFAULT = re.compile(r"`Pay.cents` has another default than (\d+)")
-_CONFLICT = re.compile(r"--accept-conflict ('[^']+')")
+_CONFLICT = re.compile(r"nevertheless, pass `--accept ('[^']+')")
 
 
 def dice_of(seed):
@@ -249,7 +250,7 @@ class Player:
     def _follow(self, service, active, words, attempt, is_trusted):
         self.counts[f"advice: {' '.join(words[1 : 2 + (words[1] == 'canary')])}"] += 1
         if "MODULE:CLASS" not in words:
-            is_excused = "--may-lose" in words and len(self.site.images[service, active]) > 1
+            is_excused = DISPUTED_ANSWERS in words and len(self.site.images[service, active]) > 1
             if self.order(words, is_repair=True) and is_excused:
                 self.books.allow_jump(service)
             return
@@ -279,23 +280,22 @@ class Player:
                 return result.code == 0
             said = " ".join(result.text.split())
             if is_repair and "promote" in words:
-                self._revise(words[3], int(shell.option(words, "--version")), said)
+                self._revise(words[2], int(shell.option(words, "--version")), said)
             if is_repair and pause_s < 0.1:
                 for program in dict.fromkeys(_FIRST.findall(said)):
                     self._go_first(program)
             elif is_repair:
                 words = [
                     *words,
-                    *(
-                        word
-                        for one in _CONFLICT.findall(said)
-                        for word in ("--accept-conflict", *shlex.split(one))
-                    ),
+                    *(word for one in _CONFLICT.findall(said) for word in ("--accept", *shlex.split(one))),
                 ]
             quoted = map(self._own_words, shell.quoted_commands(result.text))
             # A refused skip names the command with the consent that it needs.
             words = next((one for one in quoted if words[1] == "skip" and one[:3] == words[:3]), words)
-            words = [*words, *(one for one in _CONSENTS if one in result.text and one not in words)]
+            words = [
+                *words,
+                *accept_words(one for one in shell.advised_consents(said, words) if one in CONDITIONS),
+            ]
         return False
 
     def _revise(self, service, version, refusal):
@@ -334,11 +334,11 @@ class Player:
         site.deploy(service, version, image, *expected)
         # The canary compares only the messages behind its first export.
         self.ground.run(0.1)
-        words = ["service", "canary", "promote", service, "--version", version]
+        words = ["service", "promote", service, "--version", version]
         if self.order(list(map(str, words)), lambda: self.customer.pay("publish", 7)):
             site.remove(service, active)
             return True
-        if site.run("service", "canary", "abort", service, "--version", version).code == 0:
+        if site.run("service", "abort", service, "--version", version).code == 0:
             site.remove(service, version)
         return False
 

@@ -58,7 +58,7 @@ def _switch(history, image, active):
         )
     while history.active(WALLETS) != version:
         yield
-        site.run("service", "canary", *words, "--wait", 4)
+        site.run("service", *words, "--wait", 4)
     if not image.has_express:
         site.remove(WALLETS, active)
 

@@ -3,6 +3,7 @@
 import contextlib
 import re
 
+from life import shell
 from life.backups import stamps
 from life.backups.family import parts_among
 from life.backups.ground import MERGED_BYTES, OPEN_PARTS
@@ -14,6 +15,7 @@ from sequencer._records._anchors import Anchor
 from sequencer.backup import SnapshotFacts, SnapshotStore
 from sequencer.errors import SequencerError
 from sequencer.object_store import ObjectStore, new_key
+from sequencer.verdict.consents import accept_words
 from support.stepped.cluster import SMALL_LIMITS
 
 _SNAPSHOT = re.compile(r"clusters/([^/]+)/services/(\d+)/snapshots/(\d+)")
@@ -159,25 +161,17 @@ class Operations(Restores):
         if version > len(main.releases) or main.facts.pending is not None:
             return
         main.start_replica(version, self.keys)
-        for _ in range(3):
+        consents = []
+        for _ in range(4):
             for _ in range(4):
                 self.ground.run(0.11)
                 main.teller.deposit()
-            words = [
-                "--version",
-                version,
-                "--min-messages",
-                2,
-                "--min-seconds",
-                0,
-                "--wait",
-                4,
-                "--may-lose",
-                "--no-way-back",
-            ]
-            if self.command("service", "canary", "promote", NAME, *words, *main.flags).code == 0:
+            words = ["--version", version, "--min-messages", 2, "--min-seconds", 0, "--wait", 4, *consents]
+            result = self.command("service", "promote", NAME, *words, *main.flags)
+            if result.code == 0:
                 self.counts["promotions"] += 1
                 break
+            consents += accept_words(shell.advised_consents(result.text, consents))
         if main.facts.read().pending is None:
             main.wipe_replicas(version - (main.facts.books().release.version == version))
 

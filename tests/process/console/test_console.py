@@ -531,7 +531,7 @@ def test_a_canary_shows_its_differences_and_a_halt_its_remedies(
 def test_after_a_promotion_the_page_names_a_rollback_that_works(dev, console, chromium, tmp_path):
     async def advised():
         async with chromium.page(console.at("/releases")) as page:
-            command = page.locator(".notice:not(.warning, .failed) code", has_text="canary rollback")
+            command = page.locator(".notice:not(.warning, .failed) code", has_text="rollback")
             await expect(command).to_be_visible()
             await check_page(page, "rollback")
             words.extend(shlex.split(await command.inner_text()))

@@ -232,7 +232,7 @@ def deploy_wrong_code(site):
         "wrong", "sequencer service canary start accounts:Accounts --version 2 --replica 2 --state state"
     )
     site.wait_for_replica("wrong", 2)
-    promote = "sequencer service canary promote accounts --min-messages 0 --min-seconds 0"
+    promote = "sequencer service promote accounts --min-messages 0 --min-seconds 0"
     wait_for(lambda: site.run(promote).returncode == 0 or None, "the promotion")
     position, balance = site.balance(40)
     assert balance == site.cents + 40

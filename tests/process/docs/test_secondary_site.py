@@ -109,7 +109,7 @@ def test_the_cluster_switches_over_and_comes_back_by_a_failover(tmp_path_factory
         assert done.returncode == 0, done.stdout
         assert json.loads(done.stdout.splitlines()[-1])["origin"]["is_ancestor_closed"]
         assert east.admin.leader().retention.is_replaced
-        for order in ("canary rollback", "snapshot"):
+        for order in ("rollback", "snapshot"):
             assert '"replaced"' in east.run(f"sequencer service {order} accounts -o json").stdout
         west.cents = east.cents
         assert "not_secondary" in west.run(f"{SWITCHOVER} -o json").stdout

@@ -145,7 +145,7 @@ class Installation(contextlib.ExitStack):
         self.start_replicas(folder, 2, "--standby")
         for number in range(self._count):
             self.run("wait", "service", "shop", f"--replica={20 + number}", f"--timeout={WAIT_S}")
-        self.run("service", "canary", "promote", "shop", "--min-messages=0", "--min-seconds=0")
+        self.run("service", "promote", "shop", "--min-messages=0", "--min-seconds=0")
         for replica in old:
             replica.stop()
         for gateway in list(self.gateways):

@@ -112,13 +112,12 @@ def test_commands_that_would_work_against_the_operator_name_the_right_one(stage)
         "backup release-hold": "spec.backup",
         "gateway code:Desk --group websocket --name a": "`kubectl scale sms/websocket ",
         "service run code:Risk --name risk": "`kubectl scale sms/risk ",
-        "service canary promote risk": "`kubectl sequencer approve risk ",
-        f"service canary rollback other --service-id {service_id('risk')}": "`kubectl sequencer rollback risk ",
-        "service canary abort risk": "`kubectl sequencer abort risk ",
+        "service promote risk": "`kubectl sequencer approve risk ",
+        f"service rollback other --service-id {service_id('risk')}": "`kubectl sequencer rollback risk ",
+        "service abort risk": "`kubectl sequencer abort risk ",
         "service force-promote books --version 3": "`kubectl edit sms books ",
         "service rewind books": "`kubectl sequencer rollback books ",
-        "repair books --version 2": "`kubectl sequencer approve books ",
-        "service cancel books --epoch 2": "`kubectl edit sms books ",
+        "repair books --version 3": "`kubectl edit sms books ",
         "service delete other --service-id 7": "`kubectl delete sms books ",
     }
     for command, advice in refused.items():

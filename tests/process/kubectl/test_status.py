@@ -48,7 +48,7 @@ def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
     stage.add_service(
         "risk",
         {},
-        active={"version": 1, "runBy": 3, "epoch": 4},
+        active={"version": 1, "epoch": 4},
         performance={"summary": "ok", "observedAt": "2026-05-31T14:30:00Z"},
     )
     stage.add_service("websocket", {"kind": "Gateway"})

@@ -16,7 +16,7 @@ from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.resource_loop import Reconciler
 from sequencer_operator.tasks import background
 from support.expected import expect
-from support.operator.plugin_stage import PluginStage, plugin_stage
+from support.operator.plugin_stage import PluginStage
 from support.operator.stage import Stage, run, until
 
 SERVICES = "statemachineservices"
@@ -48,7 +48,6 @@ class Bank:
             await asyncio.sleep(0.1)
 
     async def deploy(self, version, phase="AwaitingApproval", **fields):
-        self.nodes.trial = version
         self.plugin.set(SERVICES, "till", spec={"version": version, "image": f"bank:{version}", **fields})
         await until(lambda: self.found["status"].get("canary", {}).get("phase") == phase, phase)
 
@@ -82,37 +81,17 @@ def play(directory, story):
     run(directory, begin)
 
 
-def test_rollbacks_are_refused_or_name_the_version_that_answers(tmp_path):
+def test_a_rollback_that_is_refused_or_gets_no_answer_leaves_no_request(tmp_path):
     async def story(bank):
         expect(await bank.refuses("rollback"), numbers=True)
         await bank.deploy(2)
         expect(said := await bank.says("approve"))
         assert re.findall(r"\d+", said)[-2:] == ["2", "2"], "the version and the epoch"
         await until(lambda: bank.sets() == {"till-v2"}, "version 1 is deleted")
-
-        # The old manifest changes nothing, and the command that the condition names works.
-        bank.plugin.set(SERVICES, "till", spec={"version": 1, "image": "bank:1"})
-        await until(
-            lambda: bank.stage.condition("Canary", "till", SERVICES)["reason"] == "VersionTooLow",
-            "the reason",
-        )
-        bank.nodes.check["lost"] = ["Till.uncleared"]
-        assert "`kubectl sequencer rollback till --may-lose --namespace trading`" in await bank.refuses(
-            "rollback"
-        )
-        expect(await bank.says("rollback", "--may-lose"), numbers=True)
-        expect(await bank.refuses("rollback"), numbers=True)
-
-        await bank.deploy(3)
-        await bank.says("approve")
-        bank.nodes.check = None
-        assert "--unchecked-to VERSION" in await bank.refuses("rollback")
         bank.has_operator = False
-        expect(await bank.refuses("rollback", "--unchecked-to", "2", "--wait", "0.1"), numbers=True)
+        expect(await bank.refuses("rollback", "--wait", "0.1"), numbers=True)
         assert set(bank.found["metadata"]["annotations"]) == {"sequencer.dev/approve"}
-        bank.has_operator = True
-        expect(await bank.says("rollback", "--unchecked-to", "1"), numbers=True)
-        assert [order["version"] for order in bank.nodes.orders] == [2, 1, 3, 1]
+        assert [order["version"] for order in bank.nodes.orders] == [2]
 
     play(tmp_path, story)
 
@@ -125,12 +104,6 @@ def test_approvals_and_aborts_say_what_has_not_happened(tmp_path):
         # The conditions behind the advice depend on which replicas the operator has asked so far.
         expect(said.rpartition("`")[0])
         assert "it lags" in said
-        bank.nodes.service["connected"] = [{"is_active": True, "halted_at": 80, "reason": "KeyError"}]
-        await until(
-            lambda: bank.stage.condition("Ready", "till", SERVICES)["reason"] == "Stopped", "the halt"
-        )
-        expect(await bank.refuses("approve"), numbers=True)
-        del bank.nodes.service["connected"]
         expect(await bank.says("abort"), numbers=True)
         assert not any("statefulsets" in call for call in bank.plugin.calls())
         assert (bank.found["spec"]["image"], bank.found["spec"]["envFrom"]) == ("bank:1", [])
@@ -188,20 +161,3 @@ def test_each_version_follows_its_own_secrets_in_its_own_namespace(tmp_path):
         await until(lambda: is_missing("keys"), "the Secret of another namespace is not read")
 
     play(tmp_path, story)
-
-
-def test_an_abort_finds_the_active_code_if_the_operator_does_not_name_it(tmp_path):
-    with plugin_stage(tmp_path, runs_here=True) as stage:
-        trial = {"id": "a1", "version": 2, "phase": "Comparing"}
-        stage.add_service("till", {"version": 2}, observedGeneration=9, active={"version": 1}, canary=trial)
-        command = ["sequencer", "service", "run", "bank:Till", "--name", "till", "--version", "1"]
-        metadata = {"name": "till", "namespace": "trading", "labels": {"sequencer.dev/service": "till"}}
-        pod = {
-            "spec": {
-                "containers": [{"name": "proxy"}, {"name": "replica", "image": "bank:1", "command": command}]
-            }
-        }
-        stage.kube.put("statefulsets", {"metadata": metadata, "spec": {"template": pod}})
-        stage.lines("abort", "till")
-        spec = stage.kube.get(SERVICES, "till")["spec"]
-        assert (spec["version"], spec["image"], spec["entrypoints"]) == (1, "bank:1", ["bank:Till"])

@@ -42,7 +42,6 @@ PAGES = (
     "/readyz",
     "/startedz",
     "/role",
-    "/canary",
     "/schemas",
     "/uploads",
     "/secondary",
@@ -148,7 +147,7 @@ def test_a_monitor_and_a_stranger_get_class_line_and_position_but_no_value(plant
     halt = json.loads(found[leader, SERVICE, "monitor"].partition("\n")[0])["connected"][0]["halt"]
     assert re.search(rf"{halt['position']}.*Payer\.pay.*LookupError.*telling\.py, line \d+", halt["cause"])
     assert MARK in get(cluster, leader, SERVICE, "operator")
-    assert MARK in get(cluster, ports[2], "/canary", "operator")
+    assert MARK in get(cluster, leader, f"{SERVICE}/verdict", "operator")
 
 
 def test_the_operator_learns_no_value(planted):

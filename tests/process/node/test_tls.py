@@ -17,7 +17,6 @@ import msgspec
 import pytest
 from sequencer._problems import Problem, problem_of
 from sequencer._system._tls import Tls
-from sequencer.admin import Admin, Connection
 from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
@@ -379,26 +378,13 @@ def test_a_replica_serves_only_probes_without_a_certificate(cluster: SecureClust
 
     with replica(cluster, "Divider", 3, "--metrics", address) as one:
         one.wait_until_ready()
-        assert {status("/healthz"), status("/metrics", "monitor"), status("/canary", "operator")} == {200}
+        assert {status("/healthz"), status("/metrics", "monitor"), status("/secondary", "operator")} == {200}
         assert {
             status("/metrics"),
             status("/"),
             status("/metrics", "desk"),
-            status("/canary", "monitor"),
+            status("/secondary", "monitor"),
         } == {403}
-        # This replica is no canary, so a page that can be read contains no report.
-        for identity in ("operator", "monitor"):
-            endpoints = [config.admin for config in cluster.configs.values()]
-            connection = Connection(admin_endpoints=endpoints, tls=cluster.certificates.write(identity))
-            service = Admin(connection).service("divider")
-            wait_for(
-                lambda s=service: any(it.metrics_port for it in s.status().connected) or None, "the offer"
-            )
-            with pytest.raises(FailedError) as raised:
-                service.canary().reports()
-            problem = problem_of(raised.value)
-            assert problem.code == "no_replica"
-            expect(problem.text)
 
 
 def test_unfinished_handshakes_lock_nobody_out(cluster: SecureCluster) -> None:

@@ -76,7 +76,7 @@ def test_a_version_is_promoted_once_whenever_the_operator_dies(tmp_path: Path, w
     run(tmp_path, story)
 
 
-def test_a_version_waits_for_its_conditions_and_its_approval_and_can_be_returned_from(tmp_path: Path) -> None:
+def test_a_version_waits_for_its_conditions_and_its_approval(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         stage.nodes.unmet = ["it has compared 5 of 1000 messages"]
         stage.fork()
@@ -93,13 +93,6 @@ def test_a_version_waits_for_its_conditions_and_its_approval_and_can_be_returned
         assert stage.nodes.orders == []
         annotate(stage, "approve", service(stage)["status"]["canary"]["id"])
         await until(lambda: sets(stage) == {"till-v2"}, "only version 2 is left")
-        annotate(stage, "return-from", "2")
-        await until(lambda: len(stage.nodes.orders) == 2, "the way back")
-        assert (stage.nodes.orders[1]["version"], stage.nodes.orders[1]["run_by"]) == (1, 2)
-        await until(
-            lambda: stage.condition("Canary", "till", "statemachineservices")["reason"] == "Returned",
-            "the condition",
-        )
 
     run(tmp_path, story)
 

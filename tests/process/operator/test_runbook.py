@@ -1,8 +1,7 @@
-"""The operator's verdicts on real replicas, and the commands that its conditions and the runbook name.
+"""The operator's verdicts on real replicas, and the commands that its conditions name.
 
-Input: three nodes with TLS, and a service that stops at a message twice. The commands run through `kubectl
-sequencer`; see `plugin_stage`. Checked: each advice gets the service going again, and the operator understands the
-check of a rollback.
+Input: three nodes with TLS, and a service that stops at a message. The commands run through `kubectl
+sequencer`; see `plugin_stage`. Checked: the advice gets the service going again.
 """
 
 import asyncio
@@ -10,26 +9,23 @@ import re
 import ssl
 import subprocess
 from dataclasses import replace
-from pathlib import Path
 
 import aiohttp
-from sequencer.local.setup import free_ports
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.cluster.health import committed
 from sequencer_operator.plan.facts import Identity
 from support.machines.services import POISON
 from support.operator.plugin_stage import plugin_stage
-from support.operator.versions import LOG, among, condition, running, switches
+from support.operator.versions import LOG, among, condition, running
 from support.operator.world import World, spec
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.secure_cluster import SecureCluster
 from support.processes.services import Asker, ReplicaProcess
 
-RUNBOOK = Path(__file__).parents[3] / "docs" / "guides" / "older-releases.md"
-ONE, TWO = running(1, 2).values()
+(ONE,) = running(1).values()
 
 
-def ask_as_operator(cluster, request, of="members"):
+def ask_as_operator(cluster, request):
     """Send a request with the operator's client and certificate."""
     folder = cluster.certificates.directory / "operator"
     context = ssl.create_default_context(cafile=folder / "ca.crt")
@@ -38,7 +34,7 @@ def ask_as_operator(cluster, request, of="members"):
     async def send():
         async with aiohttp.ClientSession() as session:
             return await request(
-                NodeAdmin(session, (("https", {"ssl": context, "server_hostname": f"{of}.test"}),))
+                NodeAdmin(session, (("https", {"ssl": context, "server_hostname": "members.test"}),))
             )
 
     return asyncio.run(send())
@@ -63,17 +59,16 @@ def observe(cluster, version, *sets):
 def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path, monkeypatch):
     (folder := tmp_path / "kubernetes").mkdir()
     (nodes := tmp_path / "nodes").mkdir()
-    blocks = re.findall(r"```sh\n([^`]*take-over[^`]*)```", RUNBOOK.read_text(encoding="utf-8"))
     with (
         plugin_stage(folder) as stage,
-        SecureCluster(nodes, "[identities.members]\nadminister = true", version=1) as cluster,
+        SecureCluster(nodes, "[identities.members]\nadminister = true") as cluster,
     ):
         monkeypatch.setenv("SEQUENCER_TLS_DIR", str(cluster.certificates.directory / "operator"))
         stage.add_nodes(cluster)
-        stage.add_service("till", {"version": 2})
+        stage.add_service("till", {})
 
         def shell(commands):
-            script = commands.replace(" risk", " till").replace("--namespace bank", "--namespace trading")
+            script = commands.replace("--namespace bank", "--namespace trading")
             done = subprocess.run(
                 ["/bin/sh", "-ec", script],
                 env=stage.environment,
@@ -104,33 +99,3 @@ def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path
             )
             shell(re.findall("`(kubectl [^`]*)`", ready.message)[-1])
             asker.until(lambda: len(asker.answers) == 2, "the answer behind the skipped message")
-
-            stop()
-            metrics = f"127.0.0.1:{free_ports(1)[0]}"
-            options = (
-                "--version",
-                "2",
-                "--previous",
-                "1=support.machines.services:Echo",
-                "--metrics",
-                metrics,
-            )
-            with ReplicaProcess(cluster, "till", 64, *options, machine="Mended") as new:
-                new.wait_until_halted()
-                (take_over,) = blocks
-                shell(take_over)
-                asker.until(lambda: asker.answers[-1][0].number == asker.asked, "the answer of version 2")
-                log = observe(cluster, 2, ONE, TWO).log
-                assert (log.version, log.is_switching, log.halt) == (2, False, None)
-
-                def plan_rollback():
-                    query = "rollback=true"
-                    report = ask_as_operator(
-                        cluster, lambda admin: admin.read_canary(metrics, query), "operator"
-                    )
-                    facts = observe(cluster, 2, replace(TWO, reports=(report, report)))
-                    facts.owner.annotations["sequencer.dev/return-from"] = "2"
-                    return next(iter(switches(facts)), None)
-
-                switch = wait_for(plan_rollback, "the replica's check of a rollback")
-                assert (switch.version, switch.run_by, switch.epoch) == (1, 2, 2)

@@ -92,7 +92,7 @@ def test_the_gate_refuses_only_while_an_earlier_operator_exists(tmp_path):
             "statemachineservices", {"metadata": {"name": "till", "namespace": "trading"}, "spec": spec}
         )
         code, said = await check()
-        assert code == 1 and "remove spec.canary.inProcess" in said
+        assert code == 1 and "remove inProcess and recompute from spec.canary" in said
         stage.kube.remove("statemachineservices", "till")
 
         stage.nodes.leader = 0

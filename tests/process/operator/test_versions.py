@@ -26,7 +26,7 @@ def test_rollbacks_and_a_deleted_resource_follow_the_log(tmp_path):
         bank.apply(1)
         await bank.answers(1)
         assert await bank.pay(100) == OPENING - 100
-        bank.apply(2, approval="Automatic", inProcess=True)
+        bank.apply(2, approval="Automatic")
         await bank.answers(2)
         assert await bank.pay(100) == OPENING - 201
 

@@ -65,7 +65,7 @@ def promote(cluster: Cluster, *arguments: str) -> None:
 
     def look() -> bool | None:
         nonlocal said
-        done = change_service_here(cluster, "canary", "promote", *BRIEF, *arguments)
+        done = change_service_here(cluster, "promote", *BRIEF, *arguments)
         said = done.stderr
         return True if done.returncode == ExitCode.OK else None
 
@@ -79,7 +79,7 @@ def refusal(cluster: Cluster, replica: ReplicaProcess, code: str) -> str:
     """Wait until the promotion of a canary is refused for the condition with this code, and return its text."""
 
     def look() -> str | None:
-        done = change_service_here(cluster, "canary", "promote", *BRIEF, "one", "--state", str(replica.state))
+        done = change_service_here(cluster, "promote", *BRIEF, "one")
         assert done.returncode == ExitCode.FAILED
         said = problem_in(done)["facts"].get("unmet", ())
         report = read_report(replica.state / REPORT)
@@ -104,7 +104,6 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
             )
             for replica in (3, 4)
         ]
-        states = [argument for replica in new for argument in ("--state", str(replica.state))]
         for replica in new:
             # Only messages behind the beginning of the first round are compared.
             compared(replica, 0)
@@ -118,7 +117,7 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         compared(new[0], 0, starts=2)
         asker.ask(500)
         asker.until_answered()
-        promote(cluster, "both", *states)
+        promote(cluster, "both")
         asker.ask(500)
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
         (start,) = (end.cause for end in asker.of(FrameKind.OUTPUT_END))
@@ -129,7 +128,7 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         asker.ask(500)
         new[1].again()
         new[1].wait_until_ready()
-        back = under_load(cluster, asker, "canary", "rollback", "both", *states)
+        back = under_load(cluster, asker, "rollback", "both")
         new[0].kill()
         shutil.rmtree(new[0].state)
         new[0].again()
@@ -174,7 +173,7 @@ def test_a_version_that_answers_differently_is_shown_and_not_promoted(lone: Clus
             asker.until_answered()
             compared(canary, 1)
             assert re.search("level=warning.* what=output", canary.text())
-            where = ("one", "--state", str(canary.state))
+            where = ("one",)
             refusal(lone, canary, "answers_differ")
             shown = change_service_here(lone, "canary", "diff", *where)
             first = json.loads(shown.stdout.splitlines()[0])
@@ -227,7 +226,7 @@ def test_a_version_waits_until_another_system_allows_its_promotion(lone: Cluster
         asker.ask(200)
         asker.until_answered()
         compared(canary, 10)
-        where = ("one", "--state", str(canary.state))
+        where = ("one",)
         wait_for(lambda: True if told else None, "a question")
         assert "calendar" in refusal(lone, canary, "outside_condition")
         is_open.set()
@@ -272,7 +271,7 @@ def test_a_version_that_computes_everything_again_says_before_what_would_change(
         asker.until_answered()
         with ReplicaProcess(lone, "one", 2, "--version", "2", "--recompute", machine="Next") as new:
             compared(new, 300)
-            where = ("one", "--state", str(new.state))
+            where = ("one",)
             assert "300" in refusal(lone, new, "answers_differ")
             promote(lone, *where, "--max-differences", "300")
             asker.ask(100)

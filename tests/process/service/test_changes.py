@@ -70,7 +70,7 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         asker.begin()
         send(FrameKind.PROMOTE, continue_body(version=2, at=0, seen=1))
         answers()
-        assert "service canary rollback till" in commands_of(run(cluster, ExitCode.FAILED, "rewind", "till"))
+        assert "service rollback till" in commands_of(run(cluster, ExitCode.FAILED, "rewind", "till"))
         assert run(cluster, ExitCode.FAILED, "skip", "till", "8")["code"] == "no_frame"
         answers()
         assert not asker.of(FrameKind.ROLLBACK) + asker.of(FrameKind.SKIP)

@@ -141,7 +141,7 @@ def test_versions_follow_each_other_under_load_while_replicas_of_both_are_killed
         )
         assert (far["epoch"], far["start"]) == (4, FAR)
         asker.ask(500)
-        assert change(cluster, "cancel", "both", "--epoch", "4")["outcome"] == "admitted"
+        assert change(cluster, "abort", "both")["version"] == 2
         again = under_load(cluster, asker, "promote", "both", "--version", "2")
         assert again["epoch"] == 5
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")

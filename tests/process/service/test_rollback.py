@@ -1,6 +1,6 @@
-"""`canary promote` and `canary rollback` do what they print, or refuse with advice that works.
+"""`promote` and `rollback` do what they print, or refuse with advice that works.
 
-Real: one node of cluster version 2, which switches by frames, and replicas with the code of each version in a
+Real: one node, and replicas that have the code of each earlier version in a
 directory. The commands run in this process. Each test has a service and schemas of its own.
 Checked: balances as a client sees them, before and after each command.
 """
@@ -17,7 +17,6 @@ from sequencer.canary.report_file import REPORT, read_report
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.local import ClusterSettings, run_cluster
-from sequencer.node.config_file import FIRST_VERSION_VARIABLE
 from support.expected import expect
 from support.processes.dev_cluster import WAIT_S, problem_in, sequencer_here, wait_for
 from support.processes.readiness import wait_for_replica
@@ -48,20 +47,9 @@ class Books(StateMachine):
 _IDS = itertools.count(100, 10)
 
 
-@contextlib.contextmanager
-def older_cluster(directory):
-    """Run one node with cluster version 2, so that the commands read the reports from the replicas."""
-    with contextlib.ExitStack() as stack:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv(FIRST_VERSION_VARIABLE, "2")
-            cluster = stack.enter_context(run_cluster(directory, ClusterSettings(nodes=1)))
-        assert wait_for(cluster.leader, "a leader").cluster_version == 2
-        yield cluster
-
-
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    with older_cluster(tmp_path_factory.mktemp("rollback") / "cluster") as cluster:
+    with run_cluster(tmp_path_factory.mktemp("rollback") / "cluster", ClusterSettings(nodes=1)) as cluster:
         yield cluster
 
 
@@ -118,8 +106,8 @@ class Service:
         return problem_in(done)
 
     def unmet(self, *words):
-        """Return the conditions for which `sequencer service canary ...` refuses a switch."""
-        problem = self.problem("canary", *words)
+        """Return the conditions for which `sequencer service ...` refuses a switch."""
+        problem = self.problem(*words)
         assert problem["code"] == "conditions_unmet", problem
         return problem["facts"]["unmet"]
 
@@ -147,7 +135,7 @@ class Service:
         self._switch(version, "rollback", *options)
 
     def _switch(self, version, *words):
-        done = self._run("canary", *words)
+        done = self._run(*words)
         assert done.returncode == ExitCode.OK, done.stderr
         expect(done.stdout)
         assert re.search(r"version (\d+)", done.stdout)[1] == str(version)
@@ -182,13 +170,13 @@ def test_each_rollback_is_judged_on_the_current_state_and_goes_to_the_version_th
     service.promote(2)
     kill(one)
     service.deposit(9000)
-    expect(said := service.refusal("canary", "rollback"))
+    expect(said := service.refusal("rollback"))
     assert "Books.held" in said
     service.deposit(11)
-    expect(said := service.refusal("canary", "rollback", "--may-lose"))
+    expect(said := service.refusal("rollback", "--accept=Books.held"))
     assert "Books.remind" in said
     assert service.deposit(-11) == 9000
-    service.rollback(1, "--may-lose")
+    service.rollback(1, "--accept=Books.held")
     expect(service.unmet("rollback")[-1], numbers=True)
 
     three = service.start(3)
@@ -198,25 +186,6 @@ def test_each_rollback_is_judged_on_the_current_state_and_goes_to_the_version_th
     service.start(3)
     service.rollback(1)
     assert service.deposit(100) == 9199
-
-
-def test_unseen_replicas_and_newer_messages_are_refused(service, tmp_path):
-    service.write(1)
-    upcast = (
-        "class Old(msgspec.Struct, frozen=True):\n    cents: int\n"
-        "@upcast(Deposit, from_version=1)\ndef newer(old: Old) -> Deposit: return Deposit(old.cents)\n"
-    )
-    service.write(2, service.messages.replace(")\nclass Deposit", ", version=2)\nclass Deposit") + upcast)
-    service.start(1)
-    service.start(2, "--replicas=2")
-    service.until_ready(2)
-    expect(service.unmet("promote")[-1], numbers=True)
-    expect(service.refusal("canary", "promote", f"--state={tmp_path}"))
-    service.start(2, f"--state={tmp_path / 'elsewhere'}", replica=7)
-    expect(service.unmet("promote")[-1], numbers=True)
-    assert service.command("canary", "promote", "--allow-unseen")[0] == ExitCode.OK
-    expect(service.unmet("rollback", "--may-lose", "--allow-unseen")[-1], numbers=True)
-    assert service.deposit(5) == 5
 
 
 def fail_at_13(service, word):
@@ -230,7 +199,7 @@ def fail_at_13(service, word):
 
     position, epoch = look()
     with ThreadPoolExecutor(1) as pool:
-        done = pool.submit(service.refusal, "canary", word, f"--at={position + 80_000}")
+        done = pool.submit(service.refusal, word, f"--at={position + 80_000}")
         wait_for(lambda: done.done() or look()[1] > epoch or None, "the switch in the log")
         assert service.deposit(13) == 13
         service.session.publish_many([service.types["Deposit"](0)] * 1500)
@@ -266,41 +235,3 @@ def test_a_rollback_that_fails_prints_no_success_and_its_advice_works(service):
     service.write(2)
     service.start(2)
     assert service.deposit(1) == 14
-
-
-def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a_canary(service):
-    service.write(1)
-    service.write(2, deposit="self.cents -= m.cents == 100")
-    service.start(1)
-    two = service.start(2)
-    service.until_ready(2)
-
-    def plan_and_cancel(word, epoch):
-        assert service.command("canary", word, f"--at={1 << 40}", "--wait=0")[0] == ExitCode.OK
-        assert service.command("cancel", f"--epoch={epoch}")[0] == ExitCode.OK
-
-    def connected():
-        status = service.dev.leader()
-        return next(len(one.connected) for one in status.services if one.name == service.name)
-
-    kill(two)
-    wait_for(lambda: connected() == 1 or None, "the leader without the canary")
-    expect(service.unmet("promote")[-1], numbers=True)
-    service.start(2)
-    path = service.dev.directory / "services" / f"{service.name}-2-2" / REPORT
-    path.unlink()
-    service.until_ready(2)
-
-    plan_and_cancel("promote", 2)
-    position = service.dev.leader().positions.commit
-    wait_for(lambda: read_report(path).position >= position or None, "a report behind the cancellation")
-    service.promote(2)
-    assert service.deposit(100) == 99
-    assert "sequencer service canary rollback" in service.refusal("force-promote", "--version=1")
-    plan_and_cancel("rollback", 4)
-    service.rollback(1)
-    assert service.deposit(100) == 199
-    assert f"`sequencer service force-promote {service.name} --version 2 --dir " in service.refusal("rewind")
-    assert service.deposit(100) == 299
-    assert service.command("force-promote", "--version=2")[0] == ExitCode.OK
-    assert service.deposit(100) == 398

@@ -68,7 +68,7 @@ def test_a_service_of_the_release_is_strict_from_its_next_switch_on(
     shop.wait_until_counted("strict")
     assert not_strict(cluster) == [ACCOUNTANT]
 
-    service_command(cluster, CURRENT, "canary", "rollback", TILL, *cluster.admin_access)
+    service_command(cluster, CURRENT, "rollback", TILL, *cluster.admin_access)
     noticed.append(shop.sell_undecodably())
     shop.sell("returned")
     counted = shop.wait_until_counted("returned")

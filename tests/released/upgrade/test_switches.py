@@ -22,16 +22,13 @@ from sequencer.object_store import new_key
 
 
 @pytest.mark.parametrize(
-    "is_promoted_by_release",
-    [
-        pytest.param(False, id="promoted by this build, encrypted"),
-        pytest.param(True, id="promoted by the release, plain"),
-    ],
+    "is_encrypted",
+    [True, False],
 )
-def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_restores_the_result(
-    tmp_path: Path, released: Build, monkeypatch: pytest.MonkeyPatch, *, is_promoted_by_release: bool
+def test_observers_of_the_release_are_promoted_and_the_release_restores_the_result(
+    tmp_path: Path, released: Build, monkeypatch: pytest.MonkeyPatch, *, is_encrypted: bool
 ) -> None:
-    monkeypatch.setenv(KEY_VARIABLE, "" if is_promoted_by_release else new_key())
+    monkeypatch.setenv(KEY_VARIABLE, new_key() if is_encrypted else "")
     books = Books(**unpack(released.name, "canary", "observing", tmp_path)["books"])
     # Only processes of the current build write to the store.
     store = Store(tmp_path / "store")
@@ -49,24 +46,23 @@ def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_r
         assert "snapshot stored" in store.run_teller(cluster, CURRENT)
         books.pay(cluster)
         cluster.hand_over(1)
-        rollout.promote(released if is_promoted_by_release else CURRENT)
+        rollout.promote(released)
         books.pay(cluster, fee=FEE)
         store.snapshot(cluster, CURRENT)
         cluster.hand_over(2)
-        assert rollout.roll_back(released) == ""
-        books.pay(cluster)
+        books.pay(cluster, fee=FEE)
         compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
         store.snapshot(cluster, CURRENT)
-        books.pay(cluster)
+        books.pay(cluster, fee=FEE)
         stop_replicas(rollout.new)
-    assert store.is_encrypted() != is_promoted_by_release
+    assert store.is_encrypted() == is_encrypted
     store.verify(released, [cluster.name])
     with store.restored(released, cluster.name, tmp_path / "restored", books) as restored:
-        books.pay(restored)
+        books.pay(restored, fee=FEE)
         store.run_teller(restored, released)
 
 
-def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted_and_return(
+def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted(
     tmp_path: Path, released: Build
 ) -> None:
     books = Books()
@@ -91,8 +87,6 @@ def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted_and_re
             replica.kill()
         books.pay(cluster, fee=FEE)
         compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
-        assert rollout.roll_back(CURRENT) == ""
-        books.pay(cluster)
         stop_replicas(rollout.new)
 
 

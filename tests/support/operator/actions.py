@@ -15,7 +15,6 @@ from sequencer_operator.plan.actions import (
     ReleaseStore,
     ServiceOrder,
     SetFinalizer,
-    SwitchVersion,
     TransferLeadership,
 )
 
@@ -43,7 +42,7 @@ def words(action: Action) -> str:
             return "close the cluster"
         case ReleaseStore():
             return f"release {action.store}"
-        case SwitchVersion() | ServiceOrder():
+        case ServiceOrder():
             return f"order for service {action.service}"
         case SetFinalizer():
             return f"finalizer {action.is_present}"

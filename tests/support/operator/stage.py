@@ -69,11 +69,11 @@ class Nodes:
         self.kube, self.port = kube, port
         self.leader, self.term, self.epoch = 1, 7, 0
         self.orders: list[dict[str, Any]] = []
-        self.service = {"id": 9, "name": "till", "version": 1, "run_by": None, "epoch": 1, "newest_epoch": 1}
+        self.service = {"id": 9, "name": "till", "version": 1, "epoch": 1, "newest_epoch": 1, "until": None}
         self.release: dict[str, Any] = {}
         """Fields of the status that the first release lacks."""
-        self.view: dict[str, Any] | None = None
-        """Answer to `GET /v1/services/9`; None for none."""
+        self.view: dict[str, Any] | None = {}
+        """Fields of the answer to `GET /v1/services/9`, besides those of `service`; None for no answer."""
         self.unmet: list[str] = []
         """Conditions that the replicas of a new version do not meet."""
         self.newer: list[dict[str, Any]] = []
@@ -81,11 +81,8 @@ class Nodes:
         self.reads = {"401": 1}
         """Schema versions that the replicas of all services read."""
         self.is_slow = False
-        """Whether a switch stays pending, because the active version does not end its epoch."""
-        self.trial = 2
-        """Version whose replicas compare themselves until it is promoted."""
-        self.check: dict[str, Any] | None = {"to": 1, "unmet": [], "lost": []}
-        """Result of the replicas' check of a rollback; None for replicas that cannot check one."""
+        """Whether a switch stays pending, because the active version does not export its state."""
+        self.history: list[dict[str, Any]] = []
 
     def run_version(self, version: int) -> None:
         """Let the nodes be of the release that has introduced a cluster version. Their digests are always equal."""
@@ -99,7 +96,6 @@ class Nodes:
             # Every pod has the same address; another test at the same time uses another one.
             self.kube.pod_ip = f"127.{os.getpid() >> 8 & 127 | 64}.{os.getpid() & 255}.1"
             replicas = web.Application()
-            replicas.router.add_get("/canary", self._canary)
             replicas.router.add_get("/schemas", self._schemas)
             runner = web.AppRunner(replicas, access_log=None, shutdown_timeout=0.1)
             await runner.setup()
@@ -112,7 +108,8 @@ class Nodes:
                 application.router.add_get("/v1/services/9", self._view)
                 application.router.add_post("/v1/lease", self._lease)
                 application.router.add_post("/v1/leader/transfer", self._transfer)
-                application.router.add_post("/v1/services/9/promote", self._promote)
+                application.router.add_get("/v1/services/9/verdict", self._verdict)
+                application.router.add_post("/v1/services/9/switch", self._switch)
                 runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
                 await runner.setup()
                 stack.push_async_callback(runner.cleanup)
@@ -144,21 +141,23 @@ class Nodes:
         )
 
     async def _view(self, _: web.Request) -> web.Response:
-        return web.json_response(self.view, status=404 if self.view is None else 200)
+        active = [{"replica": number, "is_active": True} for number in (0, 1)]
+        view = {"connected": active, "reports": [], "history": self.history}
+        view |= {"base": {"epoch": self.service["epoch"]}} | self.service | (self.view or {})
+        return web.json_response(view, status=404 if self.view is None else 200)
 
-    async def _canary(self, request: web.Request) -> web.Response:
+    async def _verdict(self, request: web.Request) -> web.Response:
         counts = {"401": {"name": "Deposit", "compared": 5000, "differing": 0, "expected": 0}}
-        state = "comparing" if (self.service["run_by"] or self.service["version"]) < self.trial else "active"
-        report = {"state": state, "messages": counts, "differences": [], "newer": self.newer}
-        answer = {"report": report, "unmet": self.unmet}
-        if self.check is not None and request.query.get("rollback") == "true":
-            answer["rollback"] = self.check | {"epoch": self.service["epoch"]}
-        return web.json_response(answer)
+        report = {"canary": {"messages": counts, "differences": [], "newer": self.newer}}
+        verdict = {"version": request.query["version"], "epoch": self.service["newest_epoch"], "code": "c"}
+        verdict |= {"unmet": self.unmet, "problems": [{"code": "too_few_compared"}] * len(self.unmet)}
+        verdict |= {"is_ready": not self.unmet, "is_blocked": False, "may_rehearse": False}
+        return web.json_response(verdict | {"lost": [], "pause_s": None, "reports": [report] * 2})
 
     async def _schemas(self, _: web.Request) -> web.Response:
         return web.json_response({"reads": self.reads})
 
-    async def _promote(self, request: web.Request) -> web.Response:
+    async def _switch(self, request: web.Request) -> web.Response:
         body = await request.json()
         if body["lease"]["epoch"] != self.epoch or body["epoch"] != self.service["newest_epoch"]:
             refusal = {"kind": "epoch_changed", "message": "look again", "is_retryable": False}
@@ -166,8 +165,11 @@ class Nodes:
         self.orders.append(body)
         epoch = body["epoch"] + 1
         self.service["newest_epoch"] = epoch
+        entry = {"at": epoch, "time_ns": 0, "kind": "promotion", "method": "transfer"}
+        entry |= {"continues": self.service["version"], "outcome": "pending" if self.is_slow else "converted"}
+        self.history.append(body | entry | {"epoch": epoch})
         if not self.is_slow:
-            self.service |= {"version": body["version"], "run_by": body["run_by"], "epoch": epoch}
+            self.service |= {"version": body["version"], "epoch": epoch}
         return web.json_response({"outcome": "admitted", "ok": True, "facts": {}})
 
     async def _lease(self, _: web.Request) -> web.Response:

@@ -1,4 +1,4 @@
-"""The service `till` from cluster version 3 on: API objects that the plans have made, and plain values for the log."""
+"""The service `till`: API objects that the plans have made, and plain values for the log."""
 
 import json
 from dataclasses import replace
@@ -34,14 +34,13 @@ class Till:
             id=9,
             name="till",
             version=1,
-            run_by=None,
             epoch=1,
             newest_epoch=1,
             is_open=True,
             active_replicas=2,
         )
         self.verdict, self.outcome, self.moved, self.containers = {}, "converted", {}, {}
-        self.method, self.rehearsals = "transfer", []
+        self.rehearsals = []
         self.apply(1)
 
     def apply(self, version, approval="Automatic", **spec):
@@ -82,13 +81,12 @@ class Till:
         refused = {one["involvedObject"]["name"]: one["message"] for one in self.kube.all("events")}
         identity = Identity(cluster="c", members=())
         facts = read_service(resource, objects=objects, now=self.now, identity=identity, refused=refused)
-        facts = replace(facts, log=self.log, leader=1, cluster_version=3)
+        facts = replace(facts, log=self.log, leader=1, cluster_version=5)
         if (path := verdict_path(facts)) is None or self.verdict is None:
             return facts
         version = int(path.partition("version=")[2].partition("&")[0])
-        return replace(
-            facts, verdict=VerdictFacts(version=version, epoch=self.log.newest_epoch, **self.verdict)
-        )
+        fields = {"codes": ("not_comparing",) * len(self.verdict.get("unmet", ()))} | self.verdict
+        return replace(facts, verdict=VerdictFacts(version=version, epoch=self.log.newest_epoch, **fields))
 
     def settle(self):
         """Run rounds until the plan is empty."""
@@ -153,7 +151,6 @@ class Till:
             outcome=self.outcome,
             is_rollback=version < log.version,
             at=self.now,
-            method=self.method,
             reason="KeyError",
             image=body["image"],
             previous_image=body["previous_image"],
@@ -169,8 +166,6 @@ class Till:
                 "halt": None,
             }
             self.log = replace(self.log, withdrawn=withdrawn, **changes)
-            if self.method != "transfer":
-                self.log = replace(self.log, base_epoch=log.base_epoch)
             if entry.is_rollback:
                 self._withdraw(log.version, entry.previous_image)
 

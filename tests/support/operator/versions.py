@@ -1,4 +1,4 @@
-"""Facts of the service `till` with several versions before cluster version 3, for tests of the operator's plans."""
+"""Facts of the service `till` with several versions, for tests of the operator's plans."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -10,9 +10,9 @@ from sequencer_operator.api.service import (
     StateMachineServiceStatus,
 )
 from sequencer_operator.plan import judge_service, plan_service
-from sequencer_operator.plan.actions import SwitchVersion
+from sequencer_operator.plan.actions import ServiceOrder
 from sequencer_operator.plan.facts import Identity, Owner, PodFacts, SetFacts
-from sequencer_operator.plan.log_facts import CanaryFacts, LoggedService
+from sequencer_operator.plan.log_facts import CanaryFacts, LoggedService, VerdictFacts
 from sequencer_operator.plan.names import APPROVE_ANNOTATION
 from sequencer_operator.plan.service.lanes import version_of
 from sequencer_operator.plan.service.stateful_set import service_set
@@ -21,9 +21,8 @@ from sequencer_operator.plan.service_facts import Lane, OtherVersion, ServiceFac
 
 OLD: dict[str, Any] = {"cluster_ref": "main", "image": "bank:1", "entrypoints": ["bank:Till"], "version": 1}
 NEW: dict[str, Any] = {**OLD, "image": "bank:2", "version": 2}
-GOOD = CanaryFacts(state="comparing", compared=12345, different=0, expected=7, unmet=(), difference="")
-ACTIVE = replace(GOOD, state="active")
-LOG = LoggedService(id=9, name="till", version=1, run_by=None, epoch=1, newest_epoch=1)
+GOOD = CanaryFacts(compared=12345, different=0, expected=7, difference="")
+LOG = LoggedService(id=9, name="till", version=1, epoch=1, newest_epoch=1)
 
 
 def facts_of(spec: dict[str, Any], **more: Any) -> ServiceFacts:  # fields of a dataclass
@@ -73,7 +72,7 @@ def old_version() -> OtherVersion:
 
 
 def next_lane(spec: StateMachineServiceSpec, active: OtherVersion) -> Lane:
-    """Return the lane that the operator chooses for a new version, in a cluster that cannot transfer a state."""
+    """Return the lane that the operator chooses for a new version."""
     facts = facts_of(OLD, others=(active,), log=replace(LOG, version=active.version), leader=2)
     trial = requested(replace(facts, spec=spec))
     assert trial is not None
@@ -87,17 +86,21 @@ def beginning(**spec: Any) -> ServiceFacts:  # fields of a dataclass
     return replace(facts, lane=next_lane(facts.spec, old))
 
 
-def trying(report: CanaryFacts | None = GOOD, **spec: Any) -> ServiceFacts:  # fields of a dataclass
-    """Return the facts while the new version runs beside the active one."""
+def trying(report=GOOD, unmet=(), is_blocked=False, **spec):
+    """Return the facts while the new version runs beside the active one, with the leader's verdict."""
     facts = beginning(**spec)
     built = service_set(facts)
     objects = {("StatefulSet", "till-v2"): built, ("StatefulSet", "till"): service_set(facts_of(OLD))}
-    return replace(facts, set=set_of(built), pods=pods_of(built), objects=objects, reports=(report,) * 2)
+    reports, codes = (report,) * 2 if report else (), ("not_comparing",) * len(unmet)
+    verdict = VerdictFacts(
+        version=2, epoch=1, unmet=unmet, codes=codes, is_blocked=is_blocked, reports=reports
+    )
+    return replace(facts, set=set_of(built), pods=pods_of(built), objects=objects, verdict=verdict)
 
 
-def switches(facts: ServiceFacts) -> list[SwitchVersion]:
+def switches(facts: ServiceFacts) -> list[ServiceOrder]:
     """Return the switches of the next plan."""
-    return [action for action in plan_service(facts) if isinstance(action, SwitchVersion)]
+    return [one for one in plan_service(facts) if isinstance(one, ServiceOrder) and one.route == "switch"]
 
 
 def approved(facts: ServiceFacts) -> ServiceFacts:
@@ -122,7 +125,6 @@ def running(*versions: int) -> dict[int, OtherVersion]:
             entrypoints=("bank:Till",),
             set=set_of(built),
             pods=pods_of(built),
-            reports=(ACTIVE,) * 2,
         )
     return found
 
@@ -136,7 +138,7 @@ def among(version: int, *sets: OtherVersion, log: LoggedService) -> ServiceFacts
     own = next((one for one in sets if one.version == version), None)
     if own is None:
         return facts
-    return replace(facts, set=own.set, pods=own.pods, lane=own.lane, reports=own.reports)
+    return replace(facts, set=own.set, pods=own.pods, lane=own.lane)
 
 
 def condition(facts: ServiceFacts, name: str) -> Condition:

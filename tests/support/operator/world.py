@@ -32,7 +32,6 @@ from sequencer_operator.plan.actions import (
     ReleaseStore,
     ServiceOrder,
     SetFinalizer,
-    SwitchVersion,
     TransferLeadership,
 )
 from sequencer_operator.plan.backup_facts import BackupFacts
@@ -382,7 +381,7 @@ class World:
             case ReleaseStore():
                 assert self.leader == action.leader
                 self.holds.discard(action.store)
-            case SwitchVersion() | ServiceOrder():
+            case ServiceOrder():
                 raise AssertionError("a cluster has no versions of services")
             case _:
                 assert_never(action)

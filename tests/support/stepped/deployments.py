@@ -29,9 +29,9 @@ class Scene(History):
         self.ground.run(0.2)
 
     def switch(self, verb, service, *options):
-        """Run `service canary VERB`."""
-        gates = (*BRIEF, "--min-messages", 0, "--readers-know") if verb == "promote" else ()
-        return self.site.run("service", "canary", verb, service, *gates, *options)
+        """Run `service VERB`."""
+        gates = (*BRIEF, "--min-messages", 0, "--accept=newer-outputs") if verb == "promote" else ()
+        return self.site.run("service", verb, service, *gates, *options)
 
     def succeeds(self, *words):
         """Require that a switch succeeds."""

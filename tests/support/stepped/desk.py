@@ -101,9 +101,8 @@ def open_desk(tmp_path, monkeypatch, capsys, cluster=None):
     """Return a desk whose commands reach its cluster."""
     with contextlib.ExitStack() as stack:
         found = Desk(tmp_path, stack, capsys, cluster)
-        for module in ("connection", "service.options"):
-            monkeypatch.setattr(
-                f"sequencer.cli.{module}.Admin", partial(Admin, environment=found.cluster.environment)
-            )
+        monkeypatch.setattr(
+            "sequencer.cli.connection.Admin", partial(Admin, environment=found.cluster.environment)
+        )
         monkeypatch.chdir(tmp_path)
         yield found

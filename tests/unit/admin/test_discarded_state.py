@@ -100,7 +100,7 @@ def test_a_rewind_of_a_rollback_needs_a_snapshot_or_the_log_from_the_registratio
     desk.start(FeeTill, 2, 2)
     desk.run("force-promote till --version 2")
     desk.deposit(10)
-    desk.run("canary rollback till")
+    desk.run("rollback till")
     desk.cluster.run_until(lambda: desk.cluster.status().retention.archived >= floor)
     desk.cluster.trim(floor)
     desk.archiver.kill()

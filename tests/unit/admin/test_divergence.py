@@ -7,14 +7,12 @@ Checked: each deposit has one answer, and the balance is that of the rules of ea
 
 import itertools
 import json
-import re
 import shutil
 from dataclasses import replace
 
 import msgspec
 import pytest
 from sequencer._problems import problem_of
-from sequencer.cli.exits import ExitCode
 from sequencer.errors import FailedError
 from sequencer.service import Host, Mode
 from sequencer.service._divergence import DivergenceError
@@ -27,7 +25,7 @@ from support.machines.bank import Balance, Deposit
 from support.machines.switching_bank import FeeTill, FreeTill
 from support.operator.till import Till
 from support.operator.versions import condition
-from support.stepped.desk import advised, open_desk
+from support.stepped.desk import open_desk
 
 ODD = 13
 TWO = {"replicas": 2}
@@ -89,7 +87,7 @@ def steps(desk):
 def promote_corrected(desk):
     assert "--version 3" in steps(desk)["service canary start"].words
     desk.start(FeeTill, 3, 9)
-    return desk.follow(steps(desk)["service canary promote"])
+    return desk.follow(steps(desk)["service promote"])
 
 
 def answers(desk):
@@ -104,9 +102,7 @@ def test_other_code_continues_behind_the_last_answer_and_rewrites_no_past(desk, 
     diverge(desk, ODD, 20)
     assert isinstance(desk.programs[3].error, DivergenceError)
     assert desk.hosts[2].mode is Mode.RECOMPUTED
-    said = (
-        promote_corrected(desk) if way == "promote" else desk.follow(steps(desk)["service canary rollback"])
-    )
+    said = promote_corrected(desk) if way == "promote" else desk.follow(steps(desk)["service rollback"])
     assert DISPUTED_ANSWERS not in said
     assert desk.deposit(1) == balance
     assert answers(desk) == (6, 6)
@@ -135,7 +131,7 @@ def test_the_fastest_replica_does_not_go_on_without_a_known_majority(desk, repli
     desk.cluster.run_until(lambda: hosts[1].mode is Mode.CONTRADICTING)
     assert desk.deposit(100) == 93
     desk.start(FreeTill, 2, 9, settings={"replicas": 1})
-    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
+    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service promote"])
     assert desk.deposit(100) == 300
 
 
@@ -167,7 +163,7 @@ def test_a_faulty_fastest_replica_halts_while_the_third_is_down(desk):
     assert desk.start(FreeTill, 1, 3, standby=False).mode is Mode.CONTRADICTING
     assert desk.deposit(100) == 193
     desk.start(FreeTill, 2, 9, settings={"replicas": 1})
-    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
+    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service promote"])
     assert (desk.deposit(100), answers(desk)) == (500, (5, 5))
 
 
@@ -241,7 +237,7 @@ def test_a_copy_of_the_disputed_state_from_a_store_is_no_second_opinion(desk, tm
     assert desk.deposit(100) == 100
     desk.cluster.run_until(lambda: (wrong.mode, copy.mode) == (Mode.RECOMPUTED, Mode.RECOMPUTED))
     desk.start(FreeTill, 2, 9, settings={"replicas": 1})
-    desk.follow(steps(desk)["service canary promote"])
+    desk.follow(steps(desk)["service promote"])
     assert desk.deposit(100) == 300
 
 
@@ -272,8 +268,8 @@ def test_a_state_that_contradicts_the_log_crosses_only_with_consent(desk, output
     assert "service run" in steps(desk)
     assert desk.start(never_equal, 2, 3, settings=TWO).mode is Mode.CONTRADICTING
     desk.start(FeeTill, 3, 9)
-    assert DISPUTED_ANSWERS in desk.refused("canary promote till")
-    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service canary promote"])
+    assert DISPUTED_ANSWERS in desk.refused("promote till")
+    assert DISPUTED_ANSWERS in desk.follow(steps(desk)["service promote"])
     assert desk.deposit(1) == 1229
     assert answers(desk) == (6, 6)
 
@@ -307,7 +303,7 @@ def test_a_state_that_has_gone_wrong_in_memory_is_not_handed_over_from_any_later
     desk.programs[3].is_paused = False
     desk.cluster.run_until(lambda: desk.hosts[2].mode is Mode.RECOMPUTED)
     corrected = desk.start(FeeTill, 3, 9)
-    assert DISPUTED_ANSWERS not in desk.follow(steps(desk)["service canary promote"])
+    assert DISPUTED_ANSWERS not in desk.follow(steps(desk)["service promote"])
     assert (desk.deposit(1), corrected.kernel.machine(FeeTill).ballast) == (199, b"")
 
 
@@ -335,21 +331,34 @@ def test_a_replica_that_has_diverged_does_not_bring_its_wrong_state_into_the_nex
     desk.cluster.run_until(lambda: right.mode is Mode.RECOMPUTED)
     desk.stop(1)
     desk.stop(2)
-    desk.run("force-promote till --version 1 --wait 0")
+    # Release 0.4.0 has promoted the same version by a frame.
+    desk.bank.promote(1)
     desk.start(FreeTill, 1, 2, settings=TWO, standby=False)
     assert desk.deposit(1) == 101
 
 
-def test_the_same_version_goes_on_if_the_log_is_correct_and_can_diverge_again(desk):
-    extra = [-1]
-    promote(desk, odd_till(lambda: extra), odd_till(lambda: [-2]))
+def test_the_same_code_goes_on_as_the_next_version_if_the_log_is_correct(desk):
+    right = odd_till(lambda: [-1])
+    promote(desk, right, odd_till(lambda: [-2]))
     diverge(desk, ODD)
-    desk.follow(steps(desk)["service force-promote"])
-    assert desk.deposit(1) == 1210
-    desk.bank.report(4, desk.bank.log.end, epoch=3)
-    desk.cluster.run_until(lambda: desk.hosts[2].mode is Mode.RECOMPUTED)
-    promote_corrected(desk)
-    assert desk.deposit(1) == 1210
+    assert "the present code will do as the next version" in desk.service.health().why
+    desk.start(right, 3, 9)
+    assert DISPUTED_ANSWERS not in desk.follow(steps(desk)["service promote"])
+    assert (desk.deposit(1), desk.service.health().why) == (1210, "")
+
+
+def test_a_replica_that_was_outvoted_counts_again_in_the_next_version(desk):
+    right = odd_till(lambda: [-1])
+    promote(desk, right, odd_till(lambda: [-2]), right)
+    desk.programs[3].is_paused = True
+    desk.deposit(ODD)
+    desk.programs[3].is_paused = False
+    desk.cluster.run_until(lambda: desk.service.status().diverged)
+    assert "service canary start" in steps(desk)
+    desk.start(right, 3, 9)
+    desk.deposit(1)
+    desk.follow(steps(desk)["service promote"])
+    assert (desk.deposit(1), desk.service.health().problem) == (211, None)
 
 
 def test_inputs_that_a_digest_has_overtaken_get_their_answers_before_the_switch(desk):
@@ -376,13 +385,12 @@ def leave_only_a_wrong_replica(desk):
     return right
 
 
-def test_the_same_version_is_not_promoted_if_no_replica_reproduces_the_log(desk):
+def test_the_same_code_is_not_advised_if_no_replica_reproduces_the_log(desk):
     leave_only_a_wrong_replica(desk)
-    assert "service force-promote" not in steps(desk)
+    assert "the present code" not in desk.service.health().why
     with pytest.raises(FailedError) as refusal:
         desk.service.force_promote(2)
-    assert (problem_of(refusal.value).code, desk.service.status().until) == ("log_not_reproduced", None)
-    assert list(problem_of(refusal.value).steps) == list(steps(desk).values())
+    assert (problem_of(refusal.value).code, desk.service.status().until) == ("already_active", None)
     assert DISPUTED_ANSWERS in promote_corrected(desk)
     assert desk.deposit(1) == 1229
 
@@ -393,16 +401,16 @@ def test_a_replica_that_has_written_the_log_goes_on_although_its_code_does_not_r
     promote(desk, never_equal, never_equal)
     diverge(desk, ODD, 20)
     assert desk.hosts[2].mode is Mode.CONTRADICTING
-    desk.follow(steps(desk)["service force-promote"])
+    desk.bank.promote(2)
     assert desk.deposit(1) == 1229
 
 
 @pytest.mark.parametrize("has_directory", [False, True])
 def test_a_pending_promotion_of_the_same_version_names_the_replica_that_it_needs(desk, has_directory):
     right = leave_only_a_wrong_replica(desk)
-    said = desk.run("force-promote till --version 2 --discard-state --wait 5", ExitCode.UNAVAILABLE)
-    assert [one.split()[2] for one in advised(said)] == ["status"]
-    # The leader would refuse `cancel`, `take-over` and each promotion.
+    desk.bank.promote(2)
+    desk.cluster.run(5)
+    # The leader would refuse `abort`, `take-over` and each promotion.
     (start,) = steps(desk).values()
     assert (start.command, desk.service.health().problem.facts["diverged"]) == ("service run", [3])
     if has_directory:
@@ -429,6 +437,9 @@ def test_the_operator_reports_a_divergence_until_its_advice_is_followed(desk, re
     desk.stop(3)
     desk.start(right, 2, 3, settings={"replicas": replicas})
     assert (reported("Stalled").reason, reported("Available").status) == ("Diverged", is_available)
-    desk.run(re.search(r"service (force-promote .*) --cluster", reported("Ready").message)[1])
+    assert "`kubectl sequencer approve till" in reported("Ready").message
+    desk.start(right, 3, 9)
     desk.deposit(1)
+    desk.run("promote till")
+    till.apply(3)
     assert reported("Ready").status == "True"

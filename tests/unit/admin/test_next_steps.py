@@ -20,18 +20,18 @@ def test_a_promotion_right_behind_a_rollback_says_what_to_wait_for(desk):
     desk.start(Till, 2, 2)
     desk.start(Till, 2, 3)
     desk.deposit(2)
-    desk.run("canary promote till")
+    desk.run("promote till")
     desk.deposit(3)
     # This replica reads the rollback late.
     desk.programs[3].is_paused = True
-    desk.run("canary rollback till")
-    (status,) = advised(desk.refused("canary promote till --reinstate"))
+    desk.run("rollback till")
+    (status,) = advised(desk.refused("promote till --accept withdrawn"))
     desk.programs[3].is_paused = False
     desk.cluster.run(3)
     desk.deposit(4)
     problems = json.loads(desk.run(f"{status} -o json"))["problems"]
     assert "version_withdrawn" not in [one["code"] for one in problems]
-    desk.run("canary promote till --reinstate")
+    desk.run("promote till --accept withdrawn")
     assert [one[:2] for one in desk.switches()] == [(1, 2), (2, 1), (1, 2)]
 
 

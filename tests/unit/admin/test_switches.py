@@ -13,7 +13,6 @@ import pytest
 from sequencer._problems import Problem, problem_of
 from sequencer._records._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
-from sequencer.admin._verdict_switch import _awaits_round
 from sequencer.canary import Expectation, Gates, read_expectation
 from sequencer.canary._workers import LocalWorker
 from sequencer.cli.exits import ExitCode
@@ -85,33 +84,33 @@ def promoted(desk, machine=Till, first=Till):
     desk.deposit(1)
     desk.start(machine, 2, 2)
     desk.deposit(2)
-    said = desk.run("canary promote till")
+    said = desk.run("promote till")
     assert desk.service.status().version == 2
     return said
 
 
 def test_a_rollback_returns_to_the_version_that_was_continued_and_names_what_it_needs(desk):
     expect_output(promoted(desk, HoldingTill))
-    expect_output(desk.refused("canary promote till"))
+    expect_output(desk.refused("promote till"))
     expect_output(desk.run("status till"))
     desk.stop(1)
     assert desk.deposit(9) == 12
-    said = desk.refused("canary rollback till")
+    said = desk.refused("rollback till")
     expect_output(said)
     assert "canary start MODULE:CLASS --name till --version 1 --replica 3" in advised(said)[0]
     desk.start(Till, 1, 3)
-    for said in (desk.refused("canary rollback till"), desk.run("canary rollback till --may-lose")):
+    for said in (desk.refused("rollback till"), desk.run("rollback till --accept Till.held")):
         assert "Till.held" in said
         expect_output(said)
-    expect_output(desk.refused("canary rollback till"))
-    expect_output(desk.refused("canary promote till"))
+    expect_output(desk.refused("rollback till"))
+    expect_output(desk.refused("promote till"))
 
     desk.start(Till, 3, 4)
     assert desk.deposit(1) == 13
     status = desk.run("canary status till")
     expect(status)
     desk.run(advised(status)[0])
-    expect_output(desk.run("canary rollback till"))
+    expect_output(desk.run("rollback till"))
     assert desk.deposit(1) == 14
     assert [one[:2] for one in desk.switches()] == [(1, 2), (2, 1), (1, 3), (3, 1)]
     expect_output(desk.run("history till"))
@@ -124,7 +123,7 @@ def test_the_status_of_a_halted_version_names_two_switches_that_answer_its_messa
     (health,) = json.loads(desk.run("status -o json"))
     assert (health["state"], health["version"]) == ("halted", 2)
     assert refusal(desk, "take-over till", ExitCode.REFUSED).code == "nothing_to_take_over"
-    remedies = {one.split()[3]: one for one in health["remedies"].values()}
+    remedies = {one.replace("canary ", "").split()[2]: one for one in health["remedies"].values()}
     if way == "promote":
         assert "--version 3 --replica 3" in remedies["start"]
         desk.start(Till, 3, 3)
@@ -144,8 +143,8 @@ def test_a_void_switch_is_no_success_and_corrected_code_keeps_its_number(desk):
     desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", SWITCH | {"epoch": verdict.epoch})
     assert desk.service.health().state == "switching"
     expect_output(desk.run("status"))
-    expect_output(desk.run("canary promote till --wait 1", ExitCode.UNAVAILABLE))
-    assert "sequencer service cancel till" in desk.run("skip till 0", ExitCode.UNAVAILABLE)
+    expect_output(desk.run("promote till --wait 1", ExitCode.UNAVAILABLE))
+    assert "sequencer service abort till" in desk.run("skip till 0", ExitCode.UNAVAILABLE)
     with pytest.raises(SwitchVoidError) as void:
         desk.service.canary().promote(
             brief(), on_progress=lambda _: setattr(desk.programs[2], "is_paused", False)
@@ -158,13 +157,13 @@ def test_a_void_switch_is_no_success_and_corrected_code_keeps_its_number(desk):
     desk.stop(2)
     desk.start(Till, 2, 2)
     assert desk.deposit(1) == 14
-    expect_output(desk.refused(f"canary promote till --code {verdict.code}0"))
-    desk.run("canary promote till")
+    expect_output(desk.refused(f"promote till --code {verdict.code}0"))
+    desk.run("promote till")
     assert desk.switches() == [(1, 2, "void"), (1, 2, "converted")]
     assert desk.deposit(1) == 15
 
 
-@pytest.mark.parametrize("line", ["cancel till", "canary abort till", None])
+@pytest.mark.parametrize("line", ["abort till", "abort till --version 2", None])
 def test_a_pending_switch_ends_by_a_command_or_at_its_deadline(desk, line):
     desk.start(Till, 1, 1)
     desk.start(Till, 2, 2)
@@ -172,22 +171,27 @@ def test_a_pending_switch_ends_by_a_command_or_at_its_deadline(desk, line):
     desk.programs[2].is_paused = True
     desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", SWITCH)
     if line is None:
-        problem = json.JSONDecoder().raw_decode(desk.run("canary promote till -o json", ExitCode.FAILED))[0][
+        problem = json.JSONDecoder().raw_decode(desk.run("promote till -o json", ExitCode.FAILED))[0][
             "problem"
         ]
         assert (problem["code"], problem["facts"]["reason"]) == ("switch_void", "deadline")
     else:
         desk.run(line)
-    assert refusal(desk, "cancel till").code == "nothing_to_cancel"
-    desk.run("cancel till --epoch 2")
+    with pytest.raises(FailedError) as raised:
+        desk.service.cancel()
+    assert problem_of(raised.value).code == "nothing_to_cancel"
+    desk.service.cancel(2)
     desk.programs[2].is_paused = False
     assert desk.deposit(1) == 2
-    if line == "canary abort till":
-        assert "--reinstate" in desk.refused("canary promote till")
-    desk.run("canary promote till --reinstate")
-    facts = refusal(desk, "cancel till --epoch 3", ExitCode.REFUSED).facts
+    if line is not None:
+        assert "--accept withdrawn" in desk.refused("promote till")
+    desk.run("promote till --accept withdrawn")
+    with pytest.raises(RefusedError) as raised:
+        desk.service.cancel(3)
+    assert refusal(desk, "abort till").code == "no_replica"
+    facts = problem_of(raised.value).facts
     assert (facts["kind"], facts["outcome"]) == ("switch_decided", "converted")
-    assert "canary rollback till" in desk.refused("canary abort till --version 2")
+    assert "rollback till" in desk.refused("abort till --version 2")
     assert desk.switches() == [(1, 2, "void"), (1, 2, "converted")]
 
 
@@ -218,11 +222,11 @@ def test_commands_that_switch_by_a_frame_do_not_undo_a_transfer(desk):
     promoted(desk)
     desk.start(WrongTill, 3, 3)
     assert desk.deposit(1) == 4
-    assert "canary rollback till" in desk.refused("rewind till")
-    assert "canary rollback till --to-version 1" in desk.refused("force-promote till --version 1")
+    assert "rollback till" in desk.refused("rewind till")
+    assert "rollback till --to-version 1" in desk.refused("force-promote till --version 1")
     assert "canary start MODULE:CLASS" in desk.refused("force-promote till --version 4")
-    expect_output(desk.refused("canary promote till --at 99999999"))
-    expect_output(desk.refused("canary promote till"))
+    expect_output(desk.refused("promote till --at 99999999"))
+    expect_output(desk.refused("promote till"))
     desk.run("force-promote till --version 3")
     assert desk.deposit(1) == 6
     desk.stop(2)
@@ -242,16 +246,16 @@ def test_replicas_with_the_previous_code_switch_and_return_inside_their_process(
     desk.start(LocalTill, 1, 1)
     desk.start(HoldingTill, 2, 2, previous={1: [LocalTill]})
     desk.deposit(1)
-    desk.run("canary promote till")
+    desk.run("promote till")
     assert desk.deposit(9) == 10
     # Only a plan for a later position leaves the standby of version 1 out.
     at = f" --at {desk.cluster.log.end + 100_000} --wait 0" if is_planned else ""
     if not is_planned:
         desk.stop(1)
-    said = desk.refused(f"canary rollback till{at}")
+    said = desk.refused(f"rollback till{at}")
     assert "Till.held" in said
     expect_output(said)
-    desk.run(f"canary rollback till --may-lose{at}")
+    desk.run(f"rollback till --accept Till.held{at}")
     desk.cluster.end_segment()
     assert desk.deposit(1) == 11
     back = "frame_continued" if is_planned else "in_process"
@@ -259,19 +263,19 @@ def test_replicas_with_the_previous_code_switch_and_return_inside_their_process(
         (2, None, "in_process"),
         (1, 2, back),
     ]
-    expect_output(desk.refused("canary rollback till"))
+    expect_output(desk.refused("rollback till"))
 
 
 def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
     desk.start(WrongTill, 1, 1)
     desk.deposit(1)
     desk.start(Till, 2, 2, recomputes=True)
-    said = desk.refused("canary promote till")
+    said = desk.refused("promote till")
     assert "--max-differences 10." in said
     expect_output(said)
-    expect_output(desk.run("canary promote till --max-differences 1"))
+    expect_output(desk.run("promote till --max-differences 1"))
     assert desk.deposit(1) == 2
-    assert "canary start MODULE:CLASS --name till --version 1" in desk.refused("canary rollback till")
+    assert "canary start MODULE:CLASS --name till --version 1" in desk.refused("rollback till")
     expect_output(desk.run("rewind till"))
     assert desk.deposit(1) == 6
     blind = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
@@ -292,16 +296,16 @@ def test_an_intended_difference_hides_no_lost_state(desk):
     desk.start(FreeTill, 1, 1)
     desk.start(Losing, 2, 2)
     desk.deposit(100)
-    assert refusal(desk, "canary promote till --max-differences 9").code == "conditions_unmet"
+    assert refusal(desk, "promote till --max-differences 9").code == "conditions_unmet"
     declared = [read_expectation(f"{one}=a fee") for one in ("Balance.cents", "Till.cents")]
     desk.stop(2)
     desk.start(Losing, 2, 2, standby=True, expectations=declared)
     desk.deposit(100)
-    assert "Till.ballast" in desk.refused("canary promote till")
+    assert "Till.ballast" in desk.refused("promote till")
     desk.stop(2)
     desk.start(FeeTill, 2, 2, standby=True, expectations=declared)
     assert desk.deposit(100) == 300
-    desk.run("canary promote till")
+    desk.run("promote till")
     assert desk.deposit(100) == 399
 
 
@@ -319,8 +323,8 @@ def test_a_promotion_by_hand_has_the_default_conditions_of_the_operator(desk):
         ("too_few_compared", "compared"),
         ("too_few_compared", "seconds"),
     ]
-    assert refusal(desk, "canary promote till").code == "conditions_unmet"
-    desk.run("canary promote till --min-messages 1 --min-seconds 0")
+    assert refusal(desk, "promote till").code == "conditions_unmet"
+    desk.run("promote till --min-messages 1 --min-seconds 0")
 
 
 def test_the_status_of_the_previous_version_names_a_rollback_that_works(desk):
@@ -342,8 +346,8 @@ def test_new_rules_reach_the_epochs_of_other_versions_only_if_the_caller_names_t
     desk.run("force-promote till --version 2")
     assert desk.deposit(100) == 199
     desk.start(FeeTill, 3, 3, recomputes=True)
-    words = "canary promote till --max-differences 9"
-    for consent in ("", "--may-lose", "--accept epochs:2"):
+    words = "promote till --max-differences 9"
+    for consent in ("", "--accept epochs:2"):
         assert refusal(desk, f"{words} {consent}").code == "conditions_unmet"
     for consent in ("", "--discard-state", "--discard-state --accept epochs:2"):
         forced = refusal(desk, f"force-promote till --version 3 {consent}")
@@ -361,7 +365,7 @@ def test_a_standby_is_not_promoted_without_the_leaders_verdict(desk):
     desk.deposit(1)
     admin = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
     with expect_error(FailedError) as raised:
-        admin.service("till", service_id=SERVICE).canary(states=[desk.bank.directory / "2"]).promote()
+        admin.service("till", service_id=SERVICE).canary().promote()
     assert "--node" in str(raised.value)
     assert desk.switches() == []
 
@@ -385,7 +389,7 @@ def test_no_frame_discards_the_state_unless_its_sender_has_looked_for_standbys(d
         (FrameKind.ROLLBACK, rollback_body(at=0)),
         (FrameKind.PROMOTE, promote_body(version=1, at=0)),
     ):
-        with pytest.raises(RejectedError, match="canary rollback"):
+        with pytest.raises(RejectedError, match="rollback"):
             desk.admin.log.send(*command, source_id=SERVICE)
     assert desk.switches() == [(1, 2, "converted")]
     assert desk.deposit(1) == 3
@@ -397,24 +401,24 @@ def test_a_rollback_to_other_code_than_the_version_had_needs_consent(desk):
     desk.start(Till, 3, 3)
     for version in (2, 3):
         desk.deposit(1)
-        desk.run(f"canary promote till --version {version}")
+        desk.run(f"promote till --version {version}")
     desk.stop(2)
     desk.start(WrongTill, 2, 4)
-    expect_output(desk.refused("canary rollback till"))
+    expect_output(desk.refused("rollback till"))
     desk.stop(4)
     desk.start(Till, 2, 5)
-    desk.run("canary rollback till")
+    desk.run("rollback till")
     desk.deposit(1)
     desk.run("force-promote till --version 3")
     desk.stop(5)
     desk.start(WrongTill, 2, 6)
-    desk.run("canary rollback till --other-code")
+    desk.run("rollback till --accept other-code")
     assert desk.deposit(1) == 5
 
 
 def test_a_refused_rewind_after_a_rollback_advises_a_command_that_works(desk):
     promoted(desk)
-    desk.run("canary rollback till")
+    desk.run("rollback till")
     (advice,) = advised(desk.refused("rewind till"))
     desk.run(advice)
     assert desk.switches()[-1] == (1, 2, "converted")
@@ -443,10 +447,8 @@ def test_the_verdict_says_in_a_field_that_only_a_comparison_of_the_state_is_miss
     host.canary.trial.pace.next_s = float("inf")
     desk.deposit(1)
     for verdict, awaits in ((ask(), True), (ask(min_seconds=1000), False)):
-        reworded = msgspec.structs.replace(verdict, unmet=("other words",))
-        of_released_leader = msgspec.structs.replace(verdict, awaits_round=None)
         assert verdict.unmet
-        assert _awaits_round(reworded) == _awaits_round(of_released_leader) == awaits
+        assert verdict.awaits_round == awaits
 
 
 def test_the_wait_for_a_rehearsal_is_the_one_that_the_user_has_named(desk):
@@ -454,7 +456,7 @@ def test_the_wait_for_a_rehearsal_is_the_one_that_the_user_has_named(desk):
     desk.start(Till, 2, 2)
     desk.deposit(1)
     desk.programs[1].is_paused = True
-    expect(desk.refused("canary promote till --wait 2"), numbers=True)
+    expect(desk.refused("promote till --wait 2"), numbers=True)
 
 
 def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(desk):
@@ -475,15 +477,25 @@ def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(des
     )
 
 
-def test_an_abort_without_a_version_does_not_withdraw_the_target_of_a_rollback(desk):
+def test_an_abort_cancels_a_rollback_and_does_not_withdraw_its_target(desk):
     promoted(desk)
     desk.service.canary().rollback(
         wait_s=0, on_progress=lambda _: setattr(desk.programs[1], "is_paused", True)
     )
-    assert refusal(desk, "canary abort till").code == "no_replica"
+    assert "is cancelled" in desk.run("abort till")
     desk.programs[1].is_paused = False
     assert desk.deposit(1) == 4
-    assert desk.switches()[-1] == (2, 1, "converted")
+    desk.run("rollback till")
+    assert desk.switches()[1:] == [(2, 1, "void"), (2, 1, "converted")]
+
+
+def test_a_consent_covers_only_the_loss_that_it_names(desk):
+    promoted(desk, HoldingTill)
+    desk.deposit(9)
+    assert refusal(desk, "rollback till --accept '*'").facts == {"path": "accept"}
+    said = desk.refused("rollback till --accept Till.cents --accept withdrawn")
+    assert "--accept Till.held" in said
+    assert desk.service.status().version == 2
 
 
 def test_numbers_that_cannot_be_meant_are_refused_before_anything_is_sent(desk):
@@ -554,12 +566,11 @@ def test_a_forced_promotion_tells_the_log_that_replicas_with_the_previous_code_c
     assert [one.method for one in desk.service.history()] == ["frame_continued"]
 
 
-@pytest.mark.parametrize("words", ["promote", "force-promote --allow-unseen"])
-def test_only_consent_or_the_old_name_leaves_the_origin_of_the_state_to_unseen_replicas(desk, words):
+def test_only_consent_leaves_the_origin_of_the_state_to_unseen_replicas(desk):
     desk.start(Till, 1, 1)
     desk.deposit(1)
     assert refusal(desk, "force-promote till --version 2").code == "replicas_unseen"
-    desk.run(f"{words} till --version 2 --wait 0")
+    desk.run("force-promote till --version 2 --allow-unseen --wait 0")
     desk.start(WrongTill, 2, 2, previous={1: [Till]})
     assert desk.deposit(1) == 3
 
@@ -591,7 +602,7 @@ def test_a_repeated_forced_promotion_is_refused_and_a_rewind_never_stays_with_th
     problem = refusal(desk, "force-promote till --version 2")
     assert (problem.code, problem.facts["version"]) == ("already_active", 2)
     assert desk.deposit(1) == 3
-    # The repair of a divergence begins such an epoch.
+    # Release 0.4.0 has begun such an epoch after a divergence.
     desk.bank.promote(2)
     desk.cluster.run(4)
     desk.run(advised(desk.refused("rewind till --discard-state"))[0])

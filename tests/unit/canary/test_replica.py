@@ -5,12 +5,10 @@ and whether it allows a promotion.
 """
 
 import contextlib
-import json
 
 import pytest
-from sequencer.canary import CanaryState, read_expectation
+from sequencer.canary import CanaryState, read_expectation, unmet_for_rollback
 from sequencer.canary._report import find_unmet
-from sequencer.service._trial._canary_page import canary_page
 from sequencer.state_machine import Context, handles
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
@@ -163,27 +161,5 @@ def test_after_two_promotions_of_one_version_the_target_is_the_version_before_bo
     with stage.canary(Till, {1: [Till], 2: [Till]}, version=4) as host:
         host.canary.way_back.ask()
         stage.run(host, seconds=1.2)
-        rollback = json.loads(canary_page(host.canary, "rollback=true"))["rollback"]
-    assert (rollback["to"], rollback["unmet"]) == (2, [])
-
-
-def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
-    monkeypatch.setattr("sequencer.service._trial._canary_page._WAIT_S_MAX", 0)
-    stage.promote(2)
-    stage.answer()
-
-    def rollback():
-        return json.loads(canary_page(host.canary, "rollback=true"))["rollback"]
-
-    with stage.canary(Till, {1: [Till]}) as host:
-        expect(rollback()["unmet"][0])
-        while host.canary.report.way_back is None:
-            host.turn()
-        stage.cluster.jump(0.01)
-        found = rollback()
-        assert found.pop("asked_at") > host.canary.report.way_back.copied_at
-        assert found == {"to": 1, "epoch": 2, "unmet": [], "lost": []}
-        host.canary.reported_at -= 60
-        (stale,) = rollback()["unmet"]
-        expect(stale, numbers=True)
-        assert stale in json.loads(canary_page(host.canary, ""))["unmet"]
+        report = host.canary.report
+    assert (report.way_back.version, list(unmet_for_rollback(report, since=0))) == (2, [])

@@ -93,10 +93,10 @@ def test_only_the_sentence_has_the_flags_of_the_connection(fail):
 
 
 def test_a_step_keeps_the_id_of_its_service():
-    error = Problem("switch_unfinished", "No.", {}, (Step("Or", "service cancel", ("risk",)),)).error(
+    error = Problem("switch_unfinished", "No.", {}, (Step("Or", "service abort", ("risk",)),)).error(
         FailedError
     )
-    advised = problem_of(error).render(lambda _: "`sequencer service cancel risk --service-id 7`")
+    advised = problem_of(error).render(lambda _: "`sequencer service abort risk --service-id 7`")
     assert ServiceOptions(service_id=7).with_advice(error) == advised
 
 

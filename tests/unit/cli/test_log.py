@@ -191,7 +191,7 @@ def test_a_dump_of_a_damaged_log_prints_what_is_before_the_damage(
 def test_a_directory_without_a_log_is_named(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str
 ) -> None:
-    assert run(["log", command, str(tmp_path)]) == ExitCode.FAILED
+    assert run(["log", command, *["--log"] * (command != "verify"), str(tmp_path)]) == ExitCode.FAILED
     assert str(tmp_path) in capsys.readouterr().err
 
 

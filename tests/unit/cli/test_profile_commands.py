@@ -13,7 +13,6 @@ from sequencer._problems import Problem
 from sequencer.admin import Admin, Profile, Profiles
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.service.options import ReplicaOptions
 from sequencer.errors import FailedError
 from support.expected import expect
 from support.processes.dev_cluster import WAIT_S
@@ -107,11 +106,6 @@ def test_the_default_applies_only_to_typed_commands_without_a_local_cluster():
     assert [Path(name).read_text() for name in ("typed", "in-script", "beside-dev")] == ["prod\n", "\n", "\n"]
     assert [Path(name).read_text() for name in ("beside-replica", "beside-both")] == ["prod\n", "\n"]
     assert [Path(name).read_text() for name in ("below-home", "in-project")] == ["prod\n", "\n"]
-
-
-def test_reports_are_read_where_replicas_with_the_same_profile_keep_their_state():
-    assert run(SAVE) == ExitCode.OK
-    assert ReplicaOptions(profile="prod").admin().connection.directory == Path(".sequencer")
 
 
 def test_a_script_is_told_that_the_default_does_not_apply(capsys, monkeypatch):

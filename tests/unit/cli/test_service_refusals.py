@@ -31,11 +31,10 @@ def run(desk, line):
 @pytest.mark.parametrize(
     ("line", "kind", "value"),
     [
-        pytest.param("promote nobody --version 2", "unknown_service", "nobody", id="promote-unknown"),
+        pytest.param("force-promote nobody --version 2", "unknown_service", "nobody", id="promote-unknown"),
         pytest.param("snapshot nobody", "unknown_service", "nobody", id="snapshot-unknown"),
-        pytest.param(f"promote {TILL} --version 2 --at 8", "position_passed", " 8", id="promote-late"),
-        pytest.param(f"rollback {TILL}", "nothing_to_roll_back", "till", id="rollback"),
-        pytest.param(f"cancel {TILL} --epoch 2", "no_switch", " 2", id="cancel"),
+        pytest.param(f"force-promote {TILL} --version 2 --at 8", "position_passed", " 8", id="promote-late"),
+        pytest.param(f"rewind {TILL}", "nothing_to_roll_back", "till", id="rollback"),
     ],
 )
 def test_what_cannot_be_done_is_refused(desk, line, kind, value):

@@ -231,6 +231,9 @@ def test_a_value_stays_refused_until_a_new_epoch_has_declared_its_messages(scene
     assert scene.currencies == []
 
 
+LOST = ("future values of Deposit.currency",)
+
+
 def promote(scene, kind, version, **options):
     scene.bank.start_version(till_of(kind), version, standby=True, **CLIENTS)
     canary = admin_of(scene.bank)[1].canary(version)
@@ -242,7 +245,7 @@ def test_no_consent_renames_a_field_under_a_running_client_but_an_upcaster_does(
     session = scene.run(lambda: scene.client.open_session("desk"))
     scene.run(lambda: session.publish(Deposit(1)))
     with pytest.raises(FailedError) as raised:
-        promote(scene, Renamed, 2, may_lose=True)
+        promote(scene, Renamed, 2, accept=LOST)
     assert [one for one in raised.value.unmet if "`Renamed.ccy`" in one]
     scene.run(lambda: session.publish(Deposit(90, "JPY")))
     assert promote(scene, Versioned, 3).lost == ()
@@ -260,7 +263,7 @@ def test_no_switch_drops_a_field_under_a_running_client_unless_a_person_accepts_
         till.canary(2).rollback(timeout_s=30)
     assert [one for one in raised.value.unmet if "`Deposit.currency`" in one]
     assert till.status().version == 2
-    assert till.canary(2).rollback(may_lose=True, timeout_s=30).lost == ("future values of Deposit.currency",)
+    assert till.canary(2).rollback(accept=LOST, timeout_s=30).lost == LOST
 
 
 @pytest.mark.parametrize("is_read_by_another", [False, True])
@@ -291,15 +294,15 @@ def test_a_rollback_waits_for_the_gateway_that_sends_a_newer_field(scene):
     declare(CENTS, EUR)
     till = admin_of(scene.bank)[1]
     with pytest.raises(FailedError) as raised:
-        till.canary(2).rollback(may_lose=True, timeout_s=30)
+        till.canary(2).rollback(accept=LOST, timeout_s=30)
     assert [one for one in raised.value.unmet if "`Thing.currency`" in one]
     declare(CENTS)
-    assert till.canary(2).rollback(may_lose=True, timeout_s=30).version == 1
+    assert till.canary(2).rollback(accept=LOST, timeout_s=30).version == 1
 
 
 def test_a_changed_default_is_a_loss_that_names_its_field(scene):
     scene.start(CurrencyTill)
-    (lost,) = promote(scene, InDollars, 2, may_lose=True).lost
+    (lost,) = promote(scene, InDollars, 2, accept=["the former default of InDollars.currency"]).lost
     assert "InDollars.currency" in lost
 
 

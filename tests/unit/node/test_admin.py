@@ -67,7 +67,6 @@ def take_lease(client: TestClient) -> dict[str, int]:
         ("/v1/trim", {"floor": 123}, "trim_held"),
         ("/v1/claim/give-up", {"term": 2, "position": 64}, "claim_mismatch"),
         ("/v1/checkpoint", {}, "admitted"),
-        ("/v1/services/7/promote", {"version": 2, "epoch": 1}, "unknown_service"),
     ],
 )
 def test_a_change_reaches_the_core_only_with_the_newest_lease(

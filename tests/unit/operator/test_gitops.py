@@ -159,13 +159,6 @@ def test_a_requested_version_that_does_not_get_its_turn_is_stalled(change, reaso
     assert seen(of(till.approve())) == (DONE, {"Ready", "Available"})
 
 
-@pytest.mark.parametrize(("version", "is_ready"), [(1, True), (2, False)])
-def test_after_a_return_inside_the_replicas_only_the_older_manifest_is_ready(version, is_ready):
-    log = replace(versions.LOG, run_by=2, epoch=3, newest_epoch=3)
-    facts = versions.among(version, versions.running(1, 2)[2], log=log)
-    assert versions.condition(facts, "Ready").status == str(is_ready)
-
-
 def test_a_halt_is_stalled_until_a_correction_is_on_its_way():
     till = Till()
     till.log = replace(till.log, halt=Halt(position=80, error="KeyError"), is_halted=True)
@@ -187,9 +180,7 @@ def test_a_diverged_service_says_so_although_its_pods_are_ready_again(down_s, ho
     till.log = replace(till.log, diverged=found.diverged, is_down=found.is_down)
     status = of(till)
     assert (seen(status), list(attention(status))) == ((FAILED, holds), ["Diverged"])
-    assert all(
-        one in said(status, "Ready").message for one in ("approve till", "force-promote till --version 1")
-    )
+    assert all(one in said(status, "Ready").message for one in ("approve till", "the present image will do"))
 
 
 def test_a_refused_write_and_a_pause_leave_the_request_unfulfilled():

@@ -125,7 +125,6 @@ SECOND = replace(LOG, name="risk", version=2, epoch=2, newest_epoch=2)
     [
         (SECOND, 1, "kubectl sequencer service snapshot risk"),
         (replace(SECOND, name="new"), 2, "kubectl sequencer service snapshot new"),
-        (replace(SECOND, version=1, run_by=2, epoch=3), 1, "spec.version"),
         (SECOND, 2, ""),
         (replace(SECOND, base_epoch=2), 1, ""),
         (replace(SECOND, is_deleted=True), 1, ""),

@@ -16,38 +16,28 @@ from sequencer_operator.api.service import (
     Approval,
     Canary,
     ExpectedDifference,
-    StateMachineServiceSpec,
 )
 from sequencer_operator.node_answers import halt_of, verdict_facts
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject
-from sequencer_operator.plan.log_facts import CanaryFacts, Halt, NewerSchema
+from sequencer_operator.plan.log_facts import Halt, LoggedSwitch, NewerSchema
 from sequencer_operator.plan.service.lanes import expected_arguments, read_lane, version_of
 from sequencer_operator.plan.service.objects import service_objects
-from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
-from sequencer_operator.plan.service_facts import OtherVersion
 from support.expected import expect
 from support.operator.versions import (
-    ACTIVE,
     GOOD,
     LOG,
-    NEW,
-    OLD,
     among,
     approved,
     beginning,
     condition,
-    facts_of,
-    next_lane,
-    pods_of,
     running,
-    set_of,
     switches,
     trying,
 )
 
 
-def test_a_changed_version_starts_beside_the_active_one_with_its_code() -> None:
+def test_a_changed_version_starts_beside_the_active_one() -> None:
     facts = beginning()
     (built,) = (
         action.manifest
@@ -57,38 +47,23 @@ def test_a_changed_version_starts_beside_the_active_one_with_its_code() -> None:
     assert (built["metadata"]["name"], built["spec"]["ordinals"]) == ("till-v2", {"start": 64})
     pod = built["spec"]["template"]["spec"]
     command = pod["containers"][0]["command"]
-    assert command[command.index("--previous") + 1] == "1=/previous/1 bank:Till"
-    assert [one["image"] for one in pod["initContainers"]] == ["bank:1"]
+    assert "--standby" in command
     assert version_of(built) == (2, "bank:2", ("bank:Till",))
     assert read_lane(built, "till") == facts.lane
     status = judge_service(facts)
     assert (status.phase, status.ready) == ("Ready", "2/2"), "the active version still answers"
 
 
-def test_a_third_version_gets_the_code_of_both_before_it() -> None:
-    second = service_set(beginning())
-    other = OtherVersion(
-        version=2,
-        lane=read_lane(second, "till"),
-        image="bank:2",
-        entrypoints=("bank:Till",),
-        set=set_of(second),
-        pods=pods_of(second),
-    )
-    lane = next_lane(StateMachineServiceSpec(**{**NEW, "version": 3}), other)
-    assert (lane.first_replica, [one.version for one in lane.previous]) == (128, [1, 2])
-
-
 @pytest.mark.parametrize(
-    ("report", "phase"),
+    ("verdict", "phase"),
     [
-        pytest.param(None, "Starting", id="silent"),
-        pytest.param(replace(GOOD, unmet=("it lags",)), "Comparing", id="lags"),
-        pytest.param(replace(GOOD, state="failed", unmet=("KeyError",)), "Failed", id="failed"),
+        pytest.param((None, ("no replica is connected",)), "Starting", id="silent"),
+        pytest.param((GOOD, ("it lags",)), "Comparing", id="lags"),
+        pytest.param((GOOD, ("KeyError",), True), "Failed", id="failed"),
     ],
 )
-def test_unmet_conditions_are_shown_and_prevent_the_promotion(report: CanaryFacts | None, phase: str) -> None:
-    facts = approved(trying(report, canary=Canary(approval=Approval.AUTOMATIC)))
+def test_unmet_conditions_are_shown_and_prevent_the_promotion(verdict, phase):
+    facts = approved(trying(*verdict, canary=Canary(approval=Approval.AUTOMATIC)))
     status = judge_service(facts)
     assert status.canary is not None
     assert status.canary.phase == phase
@@ -99,10 +74,10 @@ def test_unmet_conditions_are_shown_and_prevent_the_promotion(report: CanaryFact
 
 
 def test_a_version_that_has_failed_at_a_difference_names_the_next_step() -> None:
-    report = replace(
-        GOOD, state="failed", unmet=("it differs",), difference="At position 80, Transfer fails."
-    )
-    said = condition(trying(report), "Canary").message.partition(report.difference)[2]
+    report = replace(GOOD, difference="At position 80, Transfer fails.")
+    said = condition(trying(report, ("it differs",), is_blocked=True), "Canary").message.partition(
+        report.difference
+    )[2]
     assert "`kubectl sequencer service canary diff till " in said
     assert "spec.canary.expected" in said
 
@@ -114,42 +89,21 @@ def test_a_good_version_waits_for_the_approval_of_exactly_this_canary() -> None:
     assert (status.canary.phase, status.canary.compared) == ("AwaitingApproval", 12000)
     assert switches(facts) == []
     (switch,) = switches(approved(facts))
-    assert (switch.service, switch.version, switch.run_by, switch.epoch, switch.leader) == (9, 2, None, 1, 2)
+    assert (switch.service, switch.body["version"], switch.body["epoch"], switch.leader) == (9, 2, 1, 2)
     changed = approved(facts)
     changed = replace(changed, spec=changed.spec.model_copy(update={"image": "bank:3"}))
     assert switches(changed) == [], "another image is another canary"
 
 
-def test_behind_the_promotion_the_old_version_is_deleted_and_nothing_is_switched_again() -> None:
-    facts = approved(trying())
-    # The new epoch is announced, but the old version has not sent its last output.
-    pending = replace(facts, log=replace(LOG, newest_epoch=2))
-    assert (switches(pending), condition(pending, "Canary").reason) == ([], "Switching")
-    cancelled = replace(facts, log=replace(LOG, newest_epoch=2, is_open=True))
-    assert switches(cancelled) == [], "an approval names the newest epoch"
-    assert [switch.epoch for switch in switches(approved(cancelled))] == [2]
-    done = replace(facts, log=replace(LOG, version=2, epoch=2, newest_epoch=2))
-    assert switches(done) == []
-    failed = replace(GOOD, state="failed", unmet=("KeyError",))
-    waiting = done
-    for reports in ((GOOD, GOOD), (None, replace(GOOD, state="active")), (failed, failed)):
-        waiting = replace(done, reports=reports)
-        assert not [action for action in plan_service(waiting) if isinstance(action, DeleteObject)]
-    told = condition(waiting, "Canary")
-    assert (told.reason, "take-over till" in told.message) == ("PromotionFailed", True)
-    done = replace(done, reports=(replace(GOOD, state="active"),) * 2)
-    deleted = [action.name for action in plan_service(done) if isinstance(action, DeleteObject)]
-    assert deleted == ["till"]
-    settled = replace(done, others=(), log=None, leader=None, status=judge_service(done))
-    settled = replace(settled, objects={("StatefulSet", "till-v2"): facts.objects["StatefulSet", "till-v2"]})
-    assert not [action for action in plan_service(settled) if not isinstance(action, ApplyObject)]
-    assert judge_service(settled).active == judge_service(done).active
-    assert service_template_hash(settled) == settled.pods[0].template, "no replica is restarted"
-
-
 ONE, TWO, THREE = running(1, 2, 3).values()
-SECOND = replace(LOG, version=2, epoch=2, newest_epoch=2)
-FAILED = replace(TWO, reports=(replace(GOOD, state="failed", unmet=("KeyError",)),) * 2)
+PROMOTION = LoggedSwitch(epoch=2, version=2, continues=1)
+SECOND = replace(
+    LOG, version=2, epoch=2, newest_epoch=2, history=(PROMOTION,), base_epoch=2, active_replicas=2
+)
+FAILED = replace(TWO, pods=tuple(replace(pod, is_ready=False, fails=True) for pod in TWO.pods))
+RECOMPUTED = replace(
+    SECOND, history=(replace(PROMOTION, method="frame_recomputed"),), base_epoch=0, is_trimmed=True
+)
 
 
 @pytest.mark.parametrize(
@@ -166,17 +120,19 @@ FAILED = replace(TWO, reports=(replace(GOOD, state="failed", unmet=("KeyError",)
             id="raised during a switch",
         ),
         pytest.param(
-            among(3, ONE, FAILED, THREE, log=SECOND), [], "PromotionFailed", id="raised after a failure"
+            among(3, ONE, FAILED, THREE, log=RECOMPUTED), [], "PromotionFailed", id="raised after a failure"
         ),
-        pytest.param(among(1, ONE, FAILED, log=SECOND), [], "PromotionFailed", id="reverted after a failure"),
         pytest.param(
-            among(3, ONE, replace(TWO, reports=(ACTIVE, None)), THREE, log=SECOND),
+            among(1, ONE, FAILED, log=RECOMPUTED), [], "PromotionFailed", id="reverted after a failure"
+        ),
+        pytest.param(
+            among(3, ONE, TWO, THREE, log=replace(SECOND, active_replicas=1)),
             [],
-            "AwaitingApproval",
+            "Starting",
             id="one replica is silent",
         ),
         pytest.param(
-            among(3, ONE, TWO, THREE, log=SECOND), ["till"], "AwaitingApproval", id="raised after a success"
+            among(3, ONE, TWO, THREE, log=SECOND), ["till"], "Starting", id="raised after a success"
         ),
         pytest.param(among(3, ONE, THREE, log=SECOND), [], "NoReplicas", id="the active version is gone"),
         pytest.param(replace(among(2, ONE, log=LOG), log=None), [], "NotRegistered", id="never started"),
@@ -194,7 +150,7 @@ def test_ready_pods_of_another_version_than_the_active_one_do_not_make_a_service
 
 
 @pytest.mark.parametrize("is_halted", [True, False])
-def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_halted):
+def test_a_halt_is_reported_with_position_and_error(is_halted):
     log = replace(LOG, halt=Halt(position=1136, error="ValueError: 13"), is_halted=is_halted)
     facts = replace(trying(canary=Canary(approval=Approval.AUTOMATIC)), log=log)
     ready = condition(facts, "Ready")
@@ -202,7 +158,6 @@ def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_
     assert ready.facts.version == facts.log.version
     expect(ready.message, numbers=True)
     assert condition(facts, "Available").status == str(not is_halted)
-    assert switches(facts) == []
 
 
 @pytest.mark.parametrize(
@@ -211,30 +166,6 @@ def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_
 def test_a_skip_is_advised_unless_the_replica_says_that_it_cannot_help(error, helps):
     facts = among(2, TWO, log=replace(SECOND, halt=halt_of({"halted_at": 80, "reason": error})))
     assert ("service skip till 80" in condition(facts, "Ready").message) == helps
-
-
-def test_a_lower_version_is_refused_with_a_way_out() -> None:
-    second = service_set(beginning())
-    active = OtherVersion(
-        version=2,
-        lane=read_lane(second, "till"),
-        image="bank:2",
-        entrypoints=("bank:Till",),
-        set=set_of(second),
-        pods=pods_of(second),
-    )
-    facts = facts_of(OLD, others=(active,), log=replace(LOG, version=2, epoch=2, newest_epoch=2), leader=2)
-    told = condition(facts, "Canary")
-    assert (told.reason, "kubectl sequencer rollback till" in told.message) == (
-        "VersionTooLow",
-        True,
-    )
-    sets = [
-        one.manifest
-        for one in plan_service(facts)
-        if isinstance(one, ApplyObject) and one.manifest["kind"] == "StatefulSet"
-    ]
-    assert sets == []
 
 
 def test_expected_differences_reach_the_replicas() -> None:
@@ -264,12 +195,13 @@ def test_a_raised_output_counts_for_undeclared_readers_before_it_has_occurred() 
         **conflict, reader="service rust", other="service rust", is_newer=True, is_assumed=True
     )
     check = ContractCheck(version=2, catalogue_at=1, conflicts=(unknown,))
-    report = {"canary": {"state": "comparing", "messages": {}, "differences": []}, "contracts": [check]}
+    report = {"canary": {"messages": {}, "differences": []}, "contracts": [check]}
     answer = {
         "version": 2,
         "epoch": 1,
         "code": "",
         "unmet": [],
+        "problems": [],
         "is_ready": True,
         "is_blocked": False,
         "lost": [],
@@ -290,26 +222,20 @@ def test_nothing_is_promoted_while_the_members_of_the_cluster_restart() -> None:
     expect(unmet)
 
 
-@pytest.mark.parametrize(("active", "images"), [(1, ["bank:1"]), (2, ["bank:1", "bank:2"])])
-def test_a_drill_runs_the_active_version_with_the_code_before_it(active: int, images: list[str]) -> None:
+@pytest.mark.parametrize("active", [1, 2])
+def test_a_drill_runs_the_active_version(active):
     backup = Backup(stores=["s3://bucket"], verify_schedule="0 3 * * *")
     facts = replace(trying(), backup=backup, log=replace(LOG, version=active))
     applied = {
         one.manifest["kind"]: one.manifest for one in plan_service(facts) if isinstance(one, ApplyObject)
     }
     pod = applied["CronJob"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    assert [one["image"] for one in (*pod["initContainers"], *pod["containers"])] == images
+    assert [one["image"] for one in pod["containers"]] == [f"bank:{active}"]
     command = " ".join(pod["containers"][0]["command"])
     assert f"--version {active}" in command
-    assert ("--previous 1=/previous/1 bank:Till" in command) == (active == 2)
 
 
 HALT = Halt(position=80, error="KeyError")
-
-
-def test_the_same_version_is_not_advised_for_a_halt_in_the_code_of_an_earlier_image():
-    log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, halt=HALT)
-    expect(condition(among(2, TWO, log=log), "Ready").message, numbers=True)
 
 
 def test_a_take_over_is_advised_for_a_switch_that_waits_for_a_stopped_version():
@@ -331,7 +257,7 @@ def test_a_take_over_is_advised_for_a_switch_that_waits_for_a_stopped_version():
 def test_a_replica_that_stops_before_the_active_epoch_is_named_with_its_error(replica, reason, error, told):
     halt = halt_of({"halted_at": 80, "reason": error, "halt": told})
     waiting = replace(TWO, pods=tuple(replace(pod, is_ready=False) for pod in TWO.pods))
-    log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, stopped_earlier={replica: halt})
+    log = replace(SECOND, stopped_earlier={replica: halt})
     ready = condition(among(2, waiting, log=log), "Ready")
     assert (ready.reason, f"till-v2-64: {error}" in ready.message) == (reason, replica == 64)
 

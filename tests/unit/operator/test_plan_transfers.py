@@ -1,12 +1,10 @@
-"""The operator's plans from cluster version 3 on, where the state crosses a switch as data.
+"""The operator's plans for switches, in which the state crosses as data.
 
 Input: API objects that the plans themselves have made, and plain values for the log and the leader's verdict. Checked:
 which versions run, which switch needs an approval, and that no replicas are deleted that the service still needs.
 """
 
 import json
-import subprocess
-import sys
 from dataclasses import replace
 from datetime import timedelta
 
@@ -19,7 +17,7 @@ from sequencer_operator.plan.actions import PatchObject
 from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.log_facts import Halt
 from sequencer_operator.plan.service.images import read_image, running_image
-from sequencer_operator.plan.service.lanes import COPY
+from sequencer_operator.plan.service.lanes import read_lane, write_lane
 from sequencer_operator.plan.service.verdicts import unmet_by_verdict
 from support.expected import expect
 from support.fakes.kubernetes_api import FakeKubernetes
@@ -214,6 +212,48 @@ def test_an_older_version_is_asked_to_rehearse_with_growing_pauses_while_that_ma
     assert [(at - NOW).seconds for at in till.rehearsals] == seconds
 
 
+def test_a_rollback_loses_only_what_its_request_names():
+    till = Till().apply(2)
+    till.verdict = {"lost": ("Till.fees", "future messages of type Fee")}
+    refused = till.roll_back(accept=["Till.fees"])
+    assert "--accept Till.fees --accept 'future messages of type Fee'" in refused["message"]
+    assert till.roll_back(accept=list(till.verdict["lost"]))["phase"] == "Returned"
+
+
+@pytest.mark.parametrize(
+    "options", ['{"leaves": "1", "accept": ["Till.fees"]}', "[", '{"leaves": "2", "accept": true}']
+)
+def test_options_of_another_request_and_damaged_ones_give_no_consent(options):
+    till = Till().apply(2)
+    till.verdict = {"lost": ("Till.fees",)}
+    till.annotations["sequencer.dev/return-options"] = options
+    assert till.annotate("return-from", "2").status["rollback"]["phase"] == "Refused"
+
+
+@pytest.mark.parametrize("verdict", [None, {"unmet": ("it lags",)}])
+def test_a_check_that_does_not_end_has_failed(verdict):
+    till = Till().apply(2)
+    till.verdict = verdict
+    assert till.roll_back()["phase"] == "Checking"
+    till.now += timedelta(minutes=6)
+    assert till.settle().status["rollback"]["phase"] == "Refused"
+    till.verdict = {}
+    assert till.settle().state() == (2, ["bank:2"], None)
+
+
+def test_a_rollback_waits_for_the_abort_of_a_canary():
+    till = Till().apply(2).apply(3, "Manual")
+    assert "sequencer abort till" in till.roll_back()["message"]
+    assert till.log.version == 2
+
+
+@pytest.mark.parametrize("recorded", [{"start": "standby", "inProcess": True}, {"start": "recompute"}])
+def test_the_lane_that_the_released_operator_has_written_keeps_its_hash(recorded):
+    text = json.dumps({"previous": [], "expected": ["Fee=new"]} | recorded, sort_keys=True)
+    found = {"metadata": {"name": "till-v2", "annotations": {"sequencer.dev/previous": text}}}
+    assert write_lane(read_lane(found, "till")) == text
+
+
 def test_a_request_from_another_epoch_rolls_nothing_back():
     expect(Till().apply(2).roll_back(epoch=7)["message"], numbers=True)
 
@@ -326,43 +366,6 @@ def test_ready_pods_do_not_make_a_service_ready_that_does_not_answer(change):
     assert [condition(silent, name).reason for name in ("Ready", "Available")] == ["NotAnswering"] * 2
 
 
-def test_recompute_reaches_the_replicas():
-    command = Till().apply(2, canary={"recompute": True}).sets()["bank:2"]["containers"][0]["command"]
-    assert ("--recompute" in command, "--standby" in command) == (True, False)
-
-
-def test_a_switch_in_one_process_needs_one_init_container_until_the_base_has_moved():
-    def copies():
-        return [one["image"] for one in till.sets()["bank:3"].get("initContainers", ())]
-
-    till = Till().apply(2)
-    till.method = "in_process"
-    assert till.apply(3, canary={"inProcess": True}).state() == (3, ["bank:2", "bank:3"], None)
-    assert (copies(), till.recreate().state()[0], copies()) == (["bank:2@sha256:2"], 3, ["bank:2@sha256:2"])
-    pods, till.log = till.kube.all("pods"), replace(till.log, base_epoch=3)
-    assert (till.settle().kube.all("pods"), copies()) == (pods, [])
-
-
-REJECTS = {"lastState": {"terminated": {"exitCode": 2, "message": "│ No such option: --standby │\n╰──╯"}}}
-
-
-@pytest.mark.parametrize("released", ["active", "new"])
-def test_images_of_earlier_releases_get_the_code_of_the_previous_version(released):
-    till = Till()
-    till.log = replace(till.log, is_released=released == "active")
-    till.containers = {"bank:2": REJECTS} if released == "new" else {}
-    pod = till.apply(2).sets()["bank:2"]
-    assert [one["image"] for one in pod["initContainers"]] == ["bank:1"]
-    assert "--standby" not in pod["containers"][0]["command"]
-
-
-def test_an_image_of_an_earlier_release_cannot_follow_a_transfer():
-    till = Till().apply(2)
-    till.containers = {"bank:3": REJECTS}
-    assert till.apply(3).state() == (2, ["bank:2", "bank:3"], "Failed")
-    expect(till.status["canary"]["unmet"][0])
-
-
 @pytest.mark.parametrize(
     ("image", "image_id", "pinned"),
     [
@@ -385,23 +388,10 @@ def test_only_a_digest_that_the_registry_knows_is_pulled(image, image_id, pinned
     assert (found.digest, found.pinned) == ("sha256:a", pinned)
 
 
-@pytest.mark.parametrize("module", ["bank", "books.till"])
-def test_the_copy_of_previous_code_has_data_files_and_packages_without_init(tmp_path, module):
-    image, copy = tmp_path / "image", tmp_path / "copy"
-    files = ["bank.py", "books/till.py", "limits.json"]
-    for name in [*files, ".git/HEAD", "venv/pyvenv.cfg"]:
-        (image / name).parent.mkdir(parents=True, exist_ok=True)
-        (image / name).touch()
-    copy.mkdir()
-    subprocess.run([sys.executable, "-BS", "-c", COPY, copy, f"{module}:Till"], cwd=image, check=True)
-    assert sorted(str(one.relative_to(copy)) for one in copy.rglob("*") if one.is_file()) == files
-
-
 @pytest.mark.parametrize(
     ("reason", "codes"),
     [
         pytest.param("any words", ("no_way_back",), id="code"),
-        pytest.param("there is no way back", (), id="released leader"),
         pytest.param("there is no way back", ("invariant_violated",), id="other code"),
         pytest.param("run `sequencer service snapshot till`", ("digest_awaited",), id="command"),
     ],

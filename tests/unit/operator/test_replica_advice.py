@@ -104,7 +104,6 @@ FAR = 10**15
 @pytest.mark.parametrize(
     ("error", "field"),
     [
-        (lost_beginning_error(SETTINGS, FAR, FAR, recomputes=True), "spec.canary.recompute"),
         (lost_beginning_error(SETTINGS, FAR, FAR, recomputes=False), "spec.backup"),
         (lost_base_error(SETTINGS, FAR, FAR), "spec.backup"),
         (

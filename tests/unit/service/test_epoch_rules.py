@@ -55,7 +55,7 @@ def test_a_service_gets_the_newest_rules_at_its_first_switch_after_the_finalizat
     assert wait_for_answers(bank, 2) == [0, 0], "the epoch keeps its 28 digits"
     (old,) = till.health().warnings
     assert (old.code, till.status().rules) == ("old_rules", Rules.STRICT)
-    assert [step.command for step in old.steps] == ["service canary start", "service canary promote"]
+    assert [step.command for step in old.steps] == ["service canary start", "service promote"]
 
     bank.start_version(Vault, 2, standby=not by_frame)
     bank.cluster.run_until(lambda: len(bank.connected()) == 4)

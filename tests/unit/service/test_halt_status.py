@@ -33,7 +33,7 @@ def test_the_status_names_the_line_and_its_first_steps_lose_nothing(tmp_path):
         assert f"test_halt_status.py, line {due_date.__code__.co_firstlineno + 1}" in health.why
         assert "64 bits" not in health.why
         commands = [step.command for step in health.problem.steps]
-        assert commands == ["service canary start", "service canary promote", "service skip"]
+        assert commands == ["service canary start", "service promote", "service skip"]
         bank.start_version(Till, 2, standby=True)
         bank.switch(2)
         assert wait_for_answers(bank, 1) == [10**7]

@@ -107,7 +107,7 @@ def hang(desk, machine):
 
 @pytest.mark.parametrize("machine", [till(plain), till(catches), till(retries), RejectingTill])
 def test_a_rollback_answers_the_message_whatever_the_handler_catches(desk, machine):
-    desk.follow(hang(desk, machine)["service canary rollback"])
+    desk.follow(hang(desk, machine)["service rollback"])
     desk.deposit(1)
     assert desk.bank.balances() == [100, 109, 122, 142, 143]
 
@@ -133,7 +133,7 @@ def test_corrected_code_answers_the_message(desk):
     steps = hang(desk, till(plain))
     assert "--version 3" in steps["service canary start"].words
     desk.start(FeeTill, 3, 3)
-    desk.follow(steps["service canary promote"])
+    desk.follow(steps["service promote"])
     desk.deposit(1)
     assert desk.bank.balances() == [100, 109, 121, 140, 140]
 
@@ -159,7 +159,7 @@ def test_a_service_that_is_not_strict_gets_no_advice_to_skip_and_stays_halted_af
         desk.service.skip(desk.service.health().problem.facts["position"])
         desk.cluster.run(1)
         assert len(calls) == 2
-        desk.follow(steps["service canary rollback"])
+        desk.follow(steps["service rollback"])
         assert desk.deposit(1) == 143
 
 

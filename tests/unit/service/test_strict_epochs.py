@@ -69,7 +69,7 @@ def test_a_service_becomes_strict_at_its_first_switch_after_the_finalization(mak
     assert [step.command for step in lenient.steps] == [
         "finalize",
         "service canary start",
-        "service canary promote",
+        "service promote",
     ]
     admin.finalize()
     bank.publish(b"\xc1", 401)

@@ -104,7 +104,7 @@ def test_a_violation_halts_the_service_until_it_is_accepted_and_warns_until_it_i
     assert (health.state, till.status().connected[0].halt.code) == ("halted", "invariant_violated")
     assert ADDS_UP in health.why and str(report.held_at) in health.why and "a secret" not in health.why
     commands = [step.command for step in health.problem.steps]
-    assert commands == ["replay", "service canary start", "service canary promote", "service resume"]
+    assert commands == ["replay", "service canary start", "service promote", "service resume"]
     for number in (10, 11):
         bank.restart(number, loses_disk=number == 11)
     wait_for_halt(bank)

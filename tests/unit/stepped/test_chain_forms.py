@@ -181,7 +181,7 @@ def test_a_rollback_waits_for_converted_rows_as_long_as_its_caller_says(monkeypa
 
     def story(scene):
         def roll_back(wait_s):
-            return scene.site.run("service", "canary", "rollback", AUDIT, "--wait", wait_s)
+            return scene.site.run("service", "rollback", AUDIT, "--wait", wait_s)
 
         clock = promote_tenths(scene)[0]._clock
         ends_s = clock() + 16

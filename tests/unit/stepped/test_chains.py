@@ -132,7 +132,7 @@ def test_a_switch_is_judged_again_behind_the_preparation_and_the_rounds_go_on_wi
         kept, lost = scene.site.of(SHOP, 2)
         with monkeypatch.context() as patch:
             patch.setattr(admin_switch_routes, "_prepare_standbys", losing_a_standby)
-            result = scene.site.run("service", "canary", "promote", SHOP, *BRIEF)
+            result = scene.site.run("service", "promote", SHOP, *BRIEF)
         assert result.code == 1 and not any(isinstance(one, SwitchRecord) for one in scene.records(SHOP))
         compared = kept.process.host.canary.report.compared
         scene.site.start(lost)
@@ -423,7 +423,7 @@ def test_a_link_that_misses_a_removal_stops_the_switch(monkeypatch):
     def story(scene):
         monkeypatch.setattr(ExportDraft, "chained", forgetful)
         scene.start_canary()
-        result = scene.site.run("service", "canary", "promote", SHOP, *BRIEF)
+        result = scene.site.run("service", "promote", SHOP, *BRIEF)
         assert result.code
         expect(result.text)
 

@@ -30,7 +30,7 @@ from support.stepped.loop import SteppedLoop
 def test_a_new_enum_member_reaches_its_readers_first_and_leaves_them_last():
     def story(scene):
         scene.start(WALLETS, 2, MEMBER)
-        expect(scene.refusal("promote", WALLETS, "--may-lose"))
+        expect(scene.refusal("promote", WALLETS))
         for service in (SHOP, AUDIT):
             scene.start(service, 2, MEMBER)
             scene.succeeds("promote", service)
@@ -39,10 +39,10 @@ def test_a_new_enum_member_reaches_its_readers_first_and_leaves_them_last():
         scene.succeeds("promote", WALLETS)
         scene.pay_newest(MEMBER)
 
-        expect(scene.refusal("rollback", SHOP, "--may-lose"))
+        expect(scene.refusal("rollback", SHOP))
         expect(scene.refusal("rollback", WALLETS))
         scene.customer.image = FIRST
-        scene.succeeds("rollback", WALLETS, "--may-lose")
+        scene.succeeds("rollback", WALLETS, "--accept", "future messages of type Pay that it cannot read")
         scene.succeeds("rollback", SHOP)
 
     play(story)
@@ -89,7 +89,7 @@ def test_a_consent_names_the_message_and_both_programs(caplog, monkeypatch):
         scene.start(WALLETS, 2, Image(paid_memo=30))
         consent = "Paid from service wallets to service shop"
         assert consent in scene.refusal("promote", WALLETS)
-        scene.succeeds("promote", WALLETS, "--accept-conflict", consent)
+        scene.succeeds("promote", WALLETS, "--accept", consent)
         scene.ground.run(0.5)
         assert not [one for one in caplog.records if one.name == _contract_checks.__name__]
         assert "code_waits" not in [one["code"] for one in scene.site.status()[WALLETS]["warnings"]]

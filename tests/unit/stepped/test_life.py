@@ -238,9 +238,7 @@ def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
     # missed the request for the rehearsal.
     outcome = search.play_steps(*history(f"deploy:schema, promote:insist, {ambush}, rollback"), tells=True)
     assert not outcome.broken and "now: lose disk" in outcome.story
-    ordered = outcome.story.partition("$ sequencer service canary rollback")[2].partition("the end: advice")[
-        0
-    ]
+    ordered = outcome.story.partition("$ sequencer service rollback")[2].partition("the end: advice")[0]
     assert re.search(r"converted epoch=3 .*version=1 ", ordered) and "(exit code" not in ordered, ordered
 
 
@@ -249,7 +247,6 @@ def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
     [
         ("kill:active", {}),
         ("lose_disk:active", {}),
-        ("lose_disk:active", {"is_kubernetes": True}),
         ("lose_disk:active", {"has_store": True}),
         ("retire, lose_disk:active", {}),
         ("lose_disk:active, wait, rewind", {}),
@@ -263,7 +260,7 @@ def test_a_recomputed_state_whose_log_is_gone_needs_consent_and_has_a_way_back(f
     words = f"trim, deploy:equal, promote:insist, deploy:fee+recompute, trim, promote:insist, {fault}"
     outcome = search.play_steps(*history(words, **setting), tells=True)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert bool(outcome.counts["advised: --may-lose"]) == (not has_store)
+    assert bool(outcome.counts["advised: a loss"]) == (not has_store)
     is_lost = not (has_store or fault.startswith("wait"))
     assert ("$ sequencer service rewind" in outcome.story) == is_lost, outcome.story
     # The status advises a rewind unless one has begun, and the take-over that finishes it.

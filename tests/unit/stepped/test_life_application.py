@@ -41,13 +41,13 @@ def test_code_that_breaks_the_contract_does_not_pass_its_check_at_a_halt():
     setting = Setting(900333, replicas=2, checks_code=True, first_edit="narrower output")
     outcome = search.play_steps(setting._replace(frames_per_event=(None, 1, 3)), steps)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert "--accept-conflict" not in outcome.story
+    assert "--accept" not in outcome.story
 
 
 def test_the_status_advises_the_consent_if_the_only_agreeing_replica_has_stopped():
     outcome = search.play(1200595, tells=True)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert "canary promote shop --version 2 --may-lose" in outcome.story
+    assert "promote shop --version 2 --accept 'consistency with the log'" in outcome.story
 
 
 def test_a_replica_that_halts_at_its_start_leaves_the_unanswered_inputs_to_the_next_version():
@@ -59,7 +59,7 @@ def test_a_replica_that_halts_at_its_start_leaves_the_unanswered_inputs_to_the_n
     setting = Setting(96000585, first_edit="narrower output", frames_per_event=(None, 1, 3))
     outcome = search.play_steps(setting, steps, tells=True)
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
-    assert "canary promote audit --version 2 --may-lose" in outcome.story
+    assert "promote audit --version 2 --accept 'consistency with the log'" in outcome.story
 
 
 def test_a_build_that_has_lost_the_migration_of_its_base_says_what_an_empty_disk_needs():

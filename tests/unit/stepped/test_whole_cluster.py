@@ -15,33 +15,25 @@ import pytest
 from sequencer.admin import Admin
 from sequencer.archiving._process import ArchiverProcess
 from sequencer.backup import LogArchive
-from sequencer.environment import Response
 from sequencer.object_store import ObjectStore
 from sequencer.service import open_replica
-from sequencer.service._trial._canary_page import canary_page
 from sequencer.types import FrameKind
-from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Till
 from support.promotions import brief
-from support.stepped.cluster import HOST, SteppedCluster
+from support.stepped.cluster import SteppedCluster
 
 
 def start_replica(bank, stack, number, version, previous):
-    """Start a replica that uploads its snapshots, and serves the report of its canary."""
-    program, port = bank.cluster.program(), 9000 + number
+    """Start a replica that uploads its snapshots."""
+    program = bank.cluster.program()
     settings = bank.settings(
         number, version=version, stores=(str(bank.directory / "store"),), hold_bytes=1 << 30, tick_s=0.1
     )
     host = stack.enter_context(
         open_replica(settings, [Till], previous=previous, environment=program.environment)
     )
-    host.metrics_port = port
     host.begin()
     program.run(host.turn)
-    program.serve(
-        f"{HOST}:{port}",
-        lambda _, target, *__: Response(200, canary_page(host.canary, target.partition("?")[2])),
-    )
     return host
 
 
@@ -111,19 +103,3 @@ def test_the_same_seed_gives_the_same_log(tmp_path, monkeypatch):
     first, again, other = (play(tmp_path / "run", seed) for seed in (1, 1, 2))
     assert first == again != other
     assert not threads
-
-
-def test_the_age_of_a_report_file_follows_the_clock_of_the_cluster(tmp_path):
-    bank = Bank(tmp_path)
-    service = Admin(bank.cluster.connection, bank.cluster.environment).service("till", service_id=SERVICE)
-
-    def expect_unmet():
-        expect("\n".join(service.canary(states=[tmp_path / "2"]).status(brief()).unmet) or "nothing")
-
-    with bank.replica(Till, 1) as one, bank.replica(Till, 2, version=2, previous={1: [Till]}) as two:
-        for jump_s in (0, 50 * 365 * 86_400):
-            bank.cluster.jump(jump_s)
-            bank.run(one, two, seconds=2)
-            expect_unmet()
-            bank.run(one, seconds=6)
-            expect_unmet()

@@ -175,9 +175,7 @@ def test_one_fault_prevents_the_promotion(service, code):
     expect(problem.text, numbers=True)
     sent = msgspec.json.decode(msgspec.json.encode(found), type=Verdict)
     assert [one.text for one in sent.problems] == [f"{one}." for one in found.unmet]
-    # A released leader sends only the texts.
-    for one in (replace(sent, advice=()), replace(sent, problems=())):
-        assert as_sentences(advised_steps(one)) == " ".join(found.advice)
+    assert as_sentences(advised_steps(sent)) == " ".join(found.advice)
 
 
 @pytest.mark.parametrize(
@@ -251,12 +249,12 @@ def test_a_rollback_returns_to_the_version_that_the_log_names_whatever_it_answer
     [
         (
             {"rehearsal": Rehearsal(seconds=1, lost=["Till.held"])},
-            "--no-way-back",
+            "--accept no-way-back",
             brief(needs_way_back=False),
         ),
         (
             {"newer": [NewerSchema(schema_id=1, name="Balance", version=2)]},
-            "--readers-know",
+            "--accept newer-outputs",
             brief(readers_know=True),
         ),
     ],
@@ -359,18 +357,6 @@ def test_the_successor_of_a_halted_version_needs_consent_to_drop_a_handler(force
     found = verdict(service, force=force)
     assert (found.is_ready, found.lost) == (False, ("waiting messages of type Deposit",))
     assert verdict(service, force=force, may_lose=found.lost).is_ready
-
-
-@pytest.mark.parametrize(
-    ("last_skipped", "saved_at", "lost"),
-    [(80, None, ("final skips",)), (96, None, ("final skips",)), (72, None, ()), (96, 0, ())],
-)
-def test_a_rollback_at_a_halt_needs_consent_if_an_earlier_release_would_run_a_skipped_input(
-    last_skipped, saved_at, lost
-):
-    service = view(active(halted_at=80), standby(2, 1, saved_at=saved_at), last_skipped=last_skipped)
-    found = verdict(service, rollback=True)
-    assert (found.lost, found.is_ready) == (lost, not lost)
 
 
 def test_a_rollback_names_the_messages_that_the_older_code_would_skip():

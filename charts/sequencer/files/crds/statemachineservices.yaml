@@ -132,12 +132,6 @@ spec:
                     maximum: 2592000
                     minimum: 0
                     type: integer
-                  maxDifferences:
-                    default: 0
-                    description: 'With `recompute`: messages that may get other outputs than in the log, besides `expected`.'
-                    maximum: 1000000000
-                    minimum: 0
-                    type: integer
                   maxLatencyPercent:
                     default: 0
                     description: Largest 99th percentile of the time for one message, in percent of the active version's;
@@ -223,22 +217,31 @@ spec:
                     type: array
                   inProcess:
                     default: false
-                    description: Also run the active version's code in the new replicas, so that the pause of the switch does
-                      not grow with the state. They need twice the CPU and memory. With other packages or another Python,
-                      the state is transferred.
+                    description: 'Refused if set: no replica runs the code of another version.'
                     type: boolean
+                    x-kubernetes-validations:
+                    - message: Remove spec.canary.inProcess. Keep a large state in tables for a short pause
+                      rule: '!self'
                   recompute:
                     default: false
-                    description: Compute the state from the start of the log with the new rules, instead of continuing it.
-                      Past messages that would have got other answers count as differences.
+                    description: 'Refused if set: `kubectl sequencer repair` computes the state again.'
                     type: boolean
+                    x-kubernetes-validations:
+                    - message: Remove spec.canary.recompute. Promote the new version, and then run `kubectl sequencer repair`
+                      rule: '!self'
+                  maxDifferences:
+                    default: 0
+                    description: 'Refused if set: only `expected` excuses a difference.'
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: Remove spec.canary.maxDifferences. Declare intended differences in spec.canary.expected
+                      rule: self == 0
                 type: object
                 default:
                   approval: Manual
                   minMessages: 1000
                   minMessagesPerType: 0
                   minSeconds: 60
-                  maxDifferences: 0
                   maxLatencyPercent: 0
                   maxStarts: 3
                   requireWayBack: true
@@ -247,6 +250,7 @@ spec:
                   mayLose: []
                   inProcess: false
                   recompute: false
+                  maxDifferences: 0
               replicas:
                 default: 2
                 description: Number of replicas.
@@ -504,9 +508,9 @@ spec:
                       pattern: ^(/\.?[-_A-Za-z0-9][-._A-Za-z0-9]*)+$
                       type: string
                       x-kubernetes-validations:
-                      - message: 'the path of a mount must not cover or enter /etc/sequencer*, /opt/sequencer*, /var/lib/sequencer*,
-                          /tmp or /previous: choose another one, such as /etc/app'
-                        rule: '!self.matches(''^/((etc|opt|var|var/lib)$|(etc|opt|var/lib)/sequencer|(tmp|previous)(/|$))'')'
+                      - message: 'the path of a mount must not cover or enter /etc/sequencer*, /opt/sequencer*, /var/lib/sequencer*
+                          or /tmp: choose another one, such as /etc/app'
+                        rule: '!self.matches(''^/((etc|opt|var|var/lib)$|(etc|opt|var/lib)/sequencer|tmp(/|$))'')'
                       - message: 'a mount at this path would hide the code or Python: choose another one, such as /etc/app'
                         rule: '!self.matches(''^/(app|usr|usr/local|(usr/|usr/local/)?(bin|lib))$'')'
                     optional:
@@ -813,9 +817,6 @@ spec:
                   version:
                     description: Version whose code answers.
                     type: integer
-                  runBy:
-                    type: integer
-                    description: Version whose replicas run this code, after a return; empty if it has replicas of its own.
                   epoch:
                     description: Epoch of the service in the log.
                     type: integer

@@ -372,7 +372,7 @@ groups:
       - alert: SequencerCanaryFailed
         expr: |
           max by (namespace, name) (
-            sequencer_operator_problem{type="Canary", reason=~"Failed|PromotionFailed|VersionTooLow|NodesTooOld"}
+            sequencer_operator_problem{type="Canary", reason=~"Failed|PromotionFailed"}
           ) == 1
         for: 1m
         labels: {severity: warning}

@@ -145,11 +145,11 @@ pub enum Refusal {
     #[error("service {service} has no version before the current one")]
     NothingToRollBack { service: u32 },
     #[error(
-        "service {service} hands its state from version to version, and this request could discard that state; use `sequencer service canary promote` or `sequencer service canary rollback` of release 0.3.0 or later"
+        "service {service} hands its state from version to version, and this request could discard that state; use `sequencer service promote` or `sequencer service rollback`"
     )]
     UncheckedSwitch { service: u32 },
     #[error(
-        "the active version of service {service} has answered with the state that it continues, and the own state of a lower version would contradict that; use `sequencer service canary rollback`"
+        "the active version of service {service} has answered with the state that it continues, and the own state of a lower version would contradict that; use `sequencer service rollback`"
     )]
     HasAnswered { service: u32 },
 

@@ -13,7 +13,6 @@ from sequencer._records._bodies import (
 )
 from sequencer._records._switch_records import SwitchMethod
 from sequencer.admin._canary import FIRST_REPORT_S, Canary
-from sequencer.admin._frame_switch._canary_reports import Found, ReportReader, Reports
 from sequencer.admin._frame_switch._canary_switch import send_frame
 from sequencer.admin._frame_switch._rewind_check import (
     History,
@@ -25,7 +24,6 @@ from sequencer.admin._frame_switch._rewind_check import (
 )
 from sequencer.admin._log import Appended
 from sequencer.admin._own_state import OwnState
-from sequencer.admin._repeated_promotion import advice_for_repeated_promotion, check_repeated_promotion
 from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._switch import Switch, advice_for_previous_replicas, read_switch, wait_for_change
@@ -54,7 +52,6 @@ class ForcedSwitch:
         *,
         run_by: int | None,
         at: int,
-        may_lose: bool,
         allow_unseen: bool,
         accept: Sequence[str],
     ) -> Switch:
@@ -68,9 +65,14 @@ class ForcedSwitch:
                 path="run_by",
             )
         view = self._view_with_reports(to.runner)
-        is_active = view is not None and to == (view.version, runner_of(view))
-        if view is not None and is_active:
-            check_repeated_promotion(view, discard_state=self.discard_state)
+        if view is not None and to == (view.version, runner_of(view)):
+            look = Step(
+                "If it does not answer, {command} names the next step.", "service status", (view.name,)
+            )
+            facts = {"service": view.name, "version": version}
+            raise Problem("already_active", f"Version {version} is active already.", facts, (look,)).error(
+                FailedError
+            )
         if not self.discard_state:
             if view is not None and to.runner > runner_of(view) and _has_standbys(view, to.runner):
                 if at or to.runner != version:
@@ -80,8 +82,8 @@ class ForcedSwitch:
                     )
                     omit = Step("Omit --at and --run-by.")
                     raise Problem("usage", text, steps=(omit,)).error(FailedError)
-                canary = Canary(self.log, ReportReader(self.log), version)
-                return canary._force(may_lose=may_lose, wait_s=self.wait_s, on_progress=self.on_progress)
+                canary = Canary(self.log, version)
+                return canary._force(accept, self.wait_s, self.on_progress)
             harm = None if view is None else find_promotion_obstacle(view, to.runner)
             if harm is None and self._may_be_lower(to.runner):
                 harm = find_promotion_harm(self._read_history(), to.runner)
@@ -98,8 +100,7 @@ class ForcedSwitch:
             raise _refusal(f"Version {version} is not promoted.", harm)
         request = self._send_promotion(view, to, at, allow_unseen=allow_unseen)
         switch = read_switch(self.log, request, version=version, at=at)
-        advice = advice_for_repeated_promotion(self.log.name) if is_active else None
-        return self._follow(switch, advice)
+        return self._follow(switch)
 
     def _find_rewritten_past(
         self, view: ServiceView, to: LogVersion, accept: Sequence[str]
@@ -136,7 +137,7 @@ class ForcedSwitch:
                 )
                 advice = Step(
                     "Start them, and repeat the command. With --discard-state, they must compute a state of their own "
-                    "from the log. Replicas of releases before 0.3.0 never report, and need --allow-unseen."
+                    "from the log."
                 )
                 raise Problem("replicas_unseen", text, {"version": to.version}, (advice,)).error(FailedError)
             # fault: replica-continues-a-discarded-state
@@ -165,11 +166,11 @@ class ForcedSwitch:
         version = next((one.version for one in entries if one.epoch == switch.epoch), None)
         return self._follow(dataclasses.replace(switch, version=version))
 
-    def _follow(self, switch: Switch, advice: Step | None = None) -> Switch:
+    def _follow(self, switch: Switch) -> Switch:
         self.on_progress(switch)
         if not self.wait_s:
             return switch
-        advice = advice or advice_for_previous_replicas(self.log.name)
+        advice = advice_for_previous_replicas(self.log.name)
         return wait_for_change(
             self.log, switch, wait_s=self.wait_s, advice=advice, on_progress=self.on_progress
         )
@@ -201,21 +202,8 @@ class ForcedSwitch:
             name=self.log.name,
             service=self.log.id,
             registered_at=registered_at,
-            read_reports=self._read_reports,
+            view=self.routes.find_view(is_needed=False),
         )
-
-    def _read_reports(self) -> Reports:
-        """Return the canaries' reports. If the leader lacks the report of a replica, ask the replicas directly."""
-        view = self.routes.find_view(is_needed=False)
-        replicas = [] if view is None else read_replicas(view)
-        if not any(one.is_active for one in replicas) or any(one.report is None for one in replicas):
-            return ReportReader(self.log).read(wait_for_leader=True)
-        found = [
-            Found(one.report.canary, "leader", one.age_s)
-            for one in replicas
-            if one.report and one.report.canary
-        ]
-        return Reports(self.log.name, found)
 
 
 def _refusal(what: str, why: Problem, regardless: str = "") -> FailedError:

@@ -25,6 +25,7 @@ from sequencer.errors import RefusedError, SequencerError
 from sequencer.types import Position
 from sequencer.verdict import Terms, Verdict
 from sequencer.verdict._values import UNCOMPARED, RepairReport
+from sequencer.verdict.consents import accept_words
 from sequencer.verdict.repairs import epoch_versions
 from sequencer.verdict.service_facts import REPORT_AGE_S_MAX, advised_steps, read_replicas
 
@@ -177,9 +178,8 @@ def _refusal(log: ServiceLog, verdict: Verdict, terms: Terms) -> UnmetConditions
     steps = advised_steps(verdict)
     flags = ("--epoch", str(terms.repair), "--version", str(verdict.version))
     if verdict.problems and all(one.code == "would_lose" for one in verdict.problems):
-        consents = (word for name in verdict.lost for word in ("--accept", name))
         purpose = "If these differences are right, and no message has corrected them yet, run {command}."
-        steps = (Step(purpose, "service repair", (log.name, *flags, *consents)),)
+        steps = (Step(purpose, "service repair", (log.name, *flags, *accept_words(verdict.lost))),)
     elif not (steps or verdict.is_blocked):
         purpose = "The replicas go on. See their logs, or run {command} with a higher --wait."
         steps = (Step(purpose, "service repair", (log.name, *flags)),)

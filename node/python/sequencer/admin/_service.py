@@ -2,7 +2,6 @@
 
 import contextlib
 from collections.abc import Callable, Collection, Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from sequencer._problems import Problem, Step
@@ -10,7 +9,6 @@ from sequencer._records._bodies import deletion_body, take_over_sequence
 from sequencer._records._switch_records import ViolationAccepted, encode
 from sequencer.admin._canary import Canary
 from sequencer.admin._forced_switch import ForcedSwitch
-from sequencer.admin._frame_switch._canary_reports import ReportReader
 from sequencer.admin._log import Appended
 from sequencer.admin._repair import Repair, repair
 from sequencer.admin._service_health import ServiceHealth, judge_service
@@ -118,16 +116,14 @@ class Service:
             numbers += [number for one in view.history for number in (one.version, one.run_by, one.continues)]
         return max(LogVersion.read(number).runner for number in numbers if number is not None)
 
-    def canary(self, version: int | None = None, *, states: Sequence[str | Path] = ()) -> Canary:
+    def canary(self, version: int | None = None) -> Canary:
         """Return an object that judges, promotes, rolls back or aborts a version. This call reads nothing yet.
 
         Args:
             version: None for the newest version that runs.
-            states: State directories on this host with the reports of replicas; by default, all below the directory of
-                the connection. They are read only if the leader has no reports, as in a cluster below version 3.
         """
         check_numbers(version=version)
-        return Canary(self._log, ReportReader(self._log, [Path(one) for one in states]), version)
+        return Canary(self._log, version)
 
     def snapshot(
         self,
@@ -248,7 +244,6 @@ class Service:
         run_by: int | None = None,
         at: int = 0,
         discard_state: bool = False,
-        may_lose: bool = False,
         allow_unseen: bool = False,
         accept: Sequence[str] = (),
         wait_s: float = 30.0,
@@ -256,28 +251,25 @@ class Service:
     ) -> Switch:
         """Promote a version without the checks of a canary. Prefer `canary().promote()`, which has them.
 
-        Replicas that have computed a state keep it, also the active ones after a divergence. Standbys have no state,
-        so they get the present one, after a rehearsal of its conversion.
+        Replicas that have computed a state keep it. Standbys have no state, so they
+        get the present one, after a rehearsal of its conversion.
 
         Args:
             run_by: Higher version whose replicas run this version's code, as after a rollback; None for its own.
             at: First position that the version answers; 0 for the next one.
             discard_state: Whether the replicas answer with a state of their own, even if it lacks changes; standbys
                 compute one from the log.
-            may_lose: Whether standbys may drop attributes or timers of the present state.
             allow_unseen: Whether to promote a higher version whose replicas have not all reported. The log then does
                 not say whether it continues the state, so `rewind` cannot always tell whether it is harmless.
-            accept: Epochs of other versions to which a state of their own may apply the new rules, as the refusal
-                names them.
+            accept: Names of the losses and epochs that a refusal has named.
             wait_s: Longest wait for the end of the previous epoch, and then for an answer; 0 returns at once.
 
         Raises:
             FailedError: A higher version has continued the state of this one, or has taken over from it; standbys
-                cannot convert the state; it is unknown whether the replicas continue it; or the version is active, and
-                none of its replicas computes the answers in the log.
+                cannot convert the state; it is unknown whether the replicas continue it; or the version is active.
         """
         return ForcedSwitch(self._log, self._routes, discard_state, wait_s, on_progress).promote(
-            version, run_by=run_by, at=at, may_lose=may_lose, allow_unseen=allow_unseen, accept=accept
+            version, run_by=run_by, at=at, allow_unseen=allow_unseen, accept=accept
         )
 
     def rewind(

@@ -4,6 +4,7 @@ The leader's status is enough for that. A `ServiceView` adds the history and the
 module also detects replicas that hang, and can advise a rollback or a corrected version.
 """
 
+import shlex
 from collections import Counter
 from datetime import timedelta
 from typing import Final, Literal, NamedTuple
@@ -12,13 +13,14 @@ import msgspec
 
 from sequencer._native import decode_version, successor_number
 from sequencer._problems import Problem, Step
-from sequencer._records._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
+from sequencer._records._switch_records import SwitchKind, SwitchMethod, VoidReason
 from sequencer.admin._saves import find_save_problem
 from sequencer.catalogue.contract import CLIENTS
 from sequencer.node.service_status import HaltCode
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
+    DISPUTED_ANSWERS,
     begun_switches,
     continued_version,
     free_number,
@@ -188,11 +190,11 @@ def _find_trouble(
     if service.switch is not None:
         why = f"nobody answers until version {service.switch.version} has converted the state."
         return _Trouble(
-            "switching", why, [step(service, "If you cannot wait, cancel the switch", "cancel NAME")]
+            "switching", why, [step(service, "If you cannot wait, cancel the switch", "abort NAME")]
         )
     if service.is_passed_over and not service.is_taken_over:
         why = f"version {service.version} may not answer, because the previous version returns with its own state."
-        return _Trouble("down", why, [step(service, "Cancel the return", "cancel NAME")])
+        return _Trouble("down", why, [step(service, "Cancel the return", "abort NAME")])
     deciding = _successors(service) if service.is_taken_over else active
     halts = (one for one in deciding if one.halted_at is not None and not one.is_disputed)
     if (halted := next(halts, None)) is not None:
@@ -307,23 +309,23 @@ def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica],
         modes = {one.mode for one in reports if one.halted_at is None}
         is_lossy = modes == {"contradicting"}
         why += " No replica computes the answers in the log again, so a switch needs consent." * is_lossy
-        remedies = _other_versions(service, " --may-lose" * is_lossy)
+        remedies = _other_versions(service, f" --accept {shlex.quote(DISPUTED_ANSWERS)}" * is_lossy)
         count = max((one.report.replicas for one in replicas if one.is_active and one.report), default=0)
         if 2 * len(service.diverged) < count:
             why += f" The service continues once more than half of its {count} replicas agree with the log."
             case = "Start the replicas that are down, or replace a lost one"
             remedies.insert(0, _run(service, case, runner, free, f" --replicas {count}"))
-    elif not is_up and isinstance(service, ServiceView) and service.cluster_version >= SWITCH_CLUSTER_VERSION:
+    elif not is_up:
         case = "To hand the state to other code, first start one with unchanged code"
         remedies = [_run(service, case, runner, free, f" --replicas {len(service.diverged)}")]
-    if lacks_agreeing_replica(service):
-        return _Trouble("diverged", why, remedies or [_run(service, _AGREEING, runner, free)])
-    # After a rollback, a promotion of the replicas' own version would bring back the withdrawn code.
-    run_by = f" --run-by {runner}" if service.run_by else ""
-    case = "If a replay confirms the log, restart them after"
-    again = step(service, case, f"force-promote NAME --version {service.version}{run_by}")
+    else:
+        remedies = _other_versions(service)
+    if not isinstance(service, ServiceView):
+        remedies.append(step(service, "For the next steps", "status NAME"))
+    elif remedies and not lacks_agreeing_replica(service):
+        why += " If a replay confirms the log, the present code will do as the next version."
     # fault: divergence-needs-the-whole-past
-    return _Trouble("diverged", why, [*remedies, again])
+    return _Trouble("diverged", why, remedies or [_run(service, _AGREEING, runner, free)])
 
 
 def _describe_wait_for_agreement(service: ServiceStatus, why: str) -> _Trouble:
@@ -335,7 +337,7 @@ def _describe_wait_for_agreement(service: ServiceStatus, why: str) -> _Trouble:
     )
     remedies = [_run(service, _AGREEING, runner, free_number(service))]
     if isinstance(service, ServiceView) and (service.until or 0) > service.commit:
-        remedies.append(step(service, "Or cancel the switch", "cancel NAME"))
+        remedies.append(step(service, "Or cancel the switch", "abort NAME"))
     return _Trouble("diverged", why, remedies)
 
 
@@ -387,7 +389,7 @@ def _other_versions(service: ServiceStatus, consent: str = "") -> list[Step]:
     Args:
         consent: Flags for each command that switches, each behind a space.
     """
-    if not isinstance(service, ServiceView) or service.cluster_version < SWITCH_CLUSTER_VERSION:
+    if not isinstance(service, ServiceView):
         return []
     replicas = read_replicas(service)
     if service.until is not None or any(one.report is None for one in replicas):
@@ -412,11 +414,11 @@ def _other_versions(service: ServiceStatus, consent: str = "") -> list[Step]:
     version = higher or next_version(service)
     case = f"If version {version} corrects the code"
     start = f"{case}, add a replica" if higher else "If the code is wrong, start a corrected version"
-    promote = step(service, case, f"canary promote NAME --version {version}{consent}")
+    promote = step(service, case, f"promote NAME --version {version}{consent}")
     remedies = way(version, promote, start=start, then="and promote it")
     if 0 < (before := continued_version(service)) < service.version and before not in withdrawn:
         back = step(
-            service, f"Or return to version {before}", f"canary rollback NAME --to-version {before}{consent}"
+            service, f"Or return to version {before}", f"rollback NAME --to-version {before}{consent}"
         )
         remedies += way(before, back, start=f"Or start the code of version {before}", then="and return to it")
     return remedies

@@ -89,7 +89,7 @@ class ServiceLog:
         except RetryableError as error:
             if error.kind == "switch_pending":
                 text = f"{with_service_name(str(error), self.id, self.name)}. Nothing has changed."
-                step = Step("To cancel that switch", "service cancel", (self.name,))
+                step = Step("To cancel that switch", "service abort", (self.name,))
                 problem = Problem("switch_unfinished", text, {"service": self.name}, (step,))
                 problem.attach(error).args = (problem.render(),)
             raise

@@ -93,7 +93,7 @@ def _wait_for_decision(
             f"{what}, but version {who} has not {stage} after {wait_s:g} s. The switch is void in {left_s:.0f} s "
             "unless it succeeds."
         )
-        advice = step(view, "Repeat this command to wait for it, or cancel it with {command}.", "cancel NAME")
+        advice = step(view, "Repeat this command to wait for it, or cancel it with {command}.", "abort NAME")
     raise Problem("change_unconfirmed", text, {"service": log.name}, (advice,)).error(
         UnavailableError, retry_after_s=1.0
     )
@@ -135,9 +135,9 @@ def _explain_void(view: ServiceView, entry: SwitchEntry) -> Problem:
     again = step(
         view,
         advice,
-        f"canary rollback NAME --to-version {entry.version}"
+        f"rollback NAME --to-version {entry.version}"
         if entry.kind is SwitchKind.ROLLBACK
-        else f"canary promote NAME --version {entry.version}",
+        else f"promote NAME --version {entry.version}",
     )
     if entry.kind is SwitchKind.REPAIR:
         again = step(

@@ -1,14 +1,17 @@
 """What all methods of switching share: the request, and its refusal."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Final
+
+from msgspec.structs import replace
 
 from sequencer._problems import Problem
 from sequencer.admin._switch import Switch
 from sequencer.canary import Gates
-from sequencer.errors import FailedError
+from sequencer.errors import ConfigError, FailedError
 from sequencer.verdict import Terms
+from sequencer.verdict.consents import CONDITIONS, FEWER_REPLICAS, NEWER_OUTPUTS, NO_WAY_BACK, WITHDRAWN
 
 REHEARSAL_S: Final = 30.0
 """Longest wait for a rehearsal, if the caller does not wait for the switch itself."""
@@ -27,6 +30,30 @@ class SwitchRequest:
     timeout_s: float = 0.0
     wait_s: float
     on_progress: Callable[[Switch], None]
+
+
+def read_consents(accept: Collection[str], terms: Terms, gates: Gates) -> tuple[Terms, Gates]:
+    """Return terms and gates that accept some names.
+
+    Raises:
+        ConfigError: A name stands for any loss.
+    """
+    names = {accept} if isinstance(accept, str) else set(accept)
+    if "*" in names:
+        raise ConfigError(
+            "A consent names one loss. Leave out `*`: the refusal then names each.", path="accept"
+        )
+    terms = replace(
+        terms,
+        may_lose=tuple(sorted(names - CONDITIONS)),
+        reinstate=WITHDRAWN in names,
+        allow_unseen=FEWER_REPLICAS in names,
+    )
+    return terms, replace(
+        gates,
+        needs_way_back=gates.needs_way_back and NO_WAY_BACK not in names,
+        readers_know=gates.readers_know or NEWER_OUTPUTS in names,
+    )
 
 
 class UnmetConditionsError(FailedError):

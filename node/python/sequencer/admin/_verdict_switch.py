@@ -15,7 +15,6 @@ import msgspec
 from sequencer._problems import Step, as_sentences, in_shell, problem_of
 from sequencer._records._bodies import RECOMPUTED, UNANSWERED
 from sequencer._records._switch_records import SwitchKind, SwitchMethod
-from sequencer._wordings import Wording
 from sequencer.admin._frame_switch._canary_switch import follow_frame, send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
@@ -29,6 +28,7 @@ from sequencer.errors import RefusedError, SequencerError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 from sequencer.verdict import Terms, Verdict
+from sequencer.verdict.consents import OTHER_CODE, WITHDRAWN, accept_words, accepting
 from sequencer.verdict.service_facts import RECORD_METHODS, advised_steps, had_other_code, read_replicas
 
 _AGAIN_S_MIN: Final = 2.0
@@ -63,7 +63,7 @@ class VerdictSwitch:
         if verdict.may_rehearse:
             verdict, terms = self._rehearse(verdict, terms, request)
         is_rehearsed = verdict.may_rehearse and verdict.rehearsed_at is not None
-        if is_rehearsed and _awaits_round(verdict):
+        if is_rehearsed and verdict.awaits_round:
             # That was the canary's first round, and only the next one compares a state.
             verdict, terms = self._rehearse(verdict, terms, request)
         if not verdict.is_ready:
@@ -115,7 +115,7 @@ class VerdictSwitch:
 
     def _pending(self, terms: Terms) -> Switch | None:
         """Return the pending switch if it is the one that the caller asks for."""
-        pending = None if self._routes.why_unusable() else self._routes.view().switch
+        pending = self._routes.view().switch
         if pending is None or terms.version not in (0, pending.version):
             return None
         if pending.kind is not (SwitchKind.ROLLBACK if terms.rollback else SwitchKind.PROMOTION):
@@ -138,7 +138,7 @@ class VerdictSwitch:
             unmet = f"it is not above the active version {verdict.continues}"
             advice = Step(
                 "Return to it with {command}.",
-                "service canary rollback",
+                "service rollback",
                 (name, "--to-version", str(verdict.version)),
             )
         elif request.code and verdict.code and request.code != verdict.code:
@@ -154,7 +154,7 @@ class VerdictSwitch:
                 f"packages ({verdict.code[:8]})"
             )
             advice = Step(
-                "Start them with the right release. If you have rebuilt it on purpose, pass --other-code."
+                f"Start them with the right release. If you have rebuilt it on purpose, pass {accepting(OTHER_CODE)}."
             )
         if unmet:
             raise self._unmet(msgspec.structs.replace(verdict, unmet=(unmet,)), request.terms, advice)
@@ -260,16 +260,12 @@ def _advice_to_wait(name: str, terms: Terms) -> Step:
         return Step(
             "Repeat this command once the replicas have caught up; see {command}.", "service status", (name,)
         )
-    flags = ("--version", str(terms.version)) * bool(terms.version) + ("--reinstate",) * terms.reinstate
+    flags = ("--version", str(terms.version)) * bool(terms.version) + accept_words(
+        [WITHDRAWN] * terms.reinstate
+    )
     return Step(
         "Repeat this command once its replicas have caught up and compared enough messages; {command} shows their "
         "progress. A service with little traffic may need a lower --min-messages.",
         "service canary status",
         (name, *flags),
     )
-
-
-def _awaits_round(verdict: Verdict) -> bool:
-    if verdict.awaits_round is not None:
-        return verdict.awaits_round
-    return bool(verdict.unmet) and all(map(Wording.AWAITS_ROUND.is_in, verdict.unmet))

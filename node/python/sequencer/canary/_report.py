@@ -8,7 +8,7 @@ import msgspec
 
 from sequencer._problems import Step
 from sequencer._system._migration_times import SlowMigration
-from sequencer._wordings import STATE_NOT_COMPARED, Wording
+from sequencer._wordings import Wording
 from sequencer.canary.differences import Difference, Mismatch
 
 NOT_TRIED: Final = "the rollback was not tried on the current state yet"
@@ -292,27 +292,6 @@ def shortened(report: CanaryReport, bytes_max: int) -> CanaryReport:
     return msgspec.structs.replace(report, differences=differences, mismatches=mismatches)
 
 
-def unequal_conversions(reports: Sequence[CanaryReport]) -> Iterator[Unmet]:
-    """Return why the rounds of several replicas do not prove that they convert a state in the same way.
-
-    Reports without rounds are left out: those of release 0.2.0, and of a version that recomputes its state.
-    """
-    digests = [{one.request: one.digest for one in report.rounds} for report in reports if report.rounds]
-    if not digests:
-        return
-    if not (shared := set(digests[0]).intersection(*digests)):
-        yield Unmet(
-            "state_not_compared",
-            f"{STATE_NOT_COMPARED} with that of the other replicas; the next round does that",
-            awaits_round=True,
-        )
-    elif len({found[max(shared)] for found in digests}) > 1:
-        yield Unmet(
-            "conversions_differ",
-            "the replicas convert the same state differently; make `@migrates` and `__init__` deterministic",
-        )
-
-
 class Gates(msgspec.Struct, frozen=True, kw_only=True):
     """Conditions for the promotion of a canary. The defaults are those of the operator for Kubernetes.
 
@@ -384,7 +363,8 @@ def find_unmet(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
     if report.overdue_at is not None:
         yield Unmet(
             "state_not_compared",
-            f"{STATE_NOT_COMPARED}: its code is still working on the inputs behind position {report.overdue_at}",
+            f"it has not compared the state yet: its code is still working on the inputs behind position "
+            f"{report.overdue_at}",
             {"overdue_at": report.overdue_at},
             awaits_round=True,
         )
@@ -462,7 +442,8 @@ def _too_few(report: CanaryReport, gates: Gates) -> Iterator[Unmet]:
     if waiting:
         yield Unmet(
             "state_not_compared",
-            f"{STATE_NOT_COMPARED} after the last messages of type {', '.join(waiting)}; the next round does that",
+            f"it has not compared the state yet after the last messages of type {', '.join(waiting)}; the next round "
+            "does that",
             {"messages": waiting},
             awaits_round=True,
         )

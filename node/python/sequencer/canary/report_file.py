@@ -1,4 +1,4 @@
-"""The report that a replica of a new version keeps in its state directory."""
+"""The report that a replica of a new version keeps in its state directory, so that its findings outlive a restart."""
 
 import logging
 from pathlib import Path
@@ -13,11 +13,7 @@ _LOG = logging.getLogger(__name__)
 REPORT: Final = "canary.json"
 """Name of the file."""
 STANDBY_REPORT: Final = "standby.json"
-"""Its name for a replica without the active version's state. Release 0.2.0 would promote it as if it had that state."""
-WAY_BACK_REQUEST: Final = "try-rollback"
-"""Name of an empty file beside it, which asks the replica to try a rollback; the replica removes it."""
-AGE_S_MAX: Final = 5.0
-"""Age from which on a report is stale; a running replica writes one each second."""
+"""Its name for a replica without the active version's state."""
 
 
 def read_report(path: Path) -> CanaryReport | None:
@@ -28,17 +24,15 @@ def read_report(path: Path) -> CanaryReport | None:
         return None
 
 
-def write_report(directory: Path, encoded: bytes, *, made_at: float, has_state: bool) -> None:
+def write_report(directory: Path, encoded: bytes, *, has_state: bool) -> None:
     """Replace the report in a state directory. A failure is only logged: the replica may be about to answer.
 
     Args:
-        made_at: Time of the report, in seconds since 1970.
         has_state: Whether the replica has the state of the active version.
     """
     name, other = (REPORT, STANDBY_REPORT) if has_state else (STANDBY_REPORT, REPORT)
     try:
-        # Readers take the age of the report from the file.
-        replace_file(directory / name, encoded, modified_at=made_at)
+        replace_file(directory / name, encoded)
         (directory / other).unlink(missing_ok=True)
     except OSError as error:
         _LOG.error("the canary's report cannot be written", extra={"facts": {"why": error.strerror}})

@@ -277,7 +277,7 @@ def _clients(part: Part, entry: Entry, before: Part, *, allows_revert: bool) -> 
                 text=f"{part} will send version {entry.version} instead of {old.version}",
                 steps=(
                     Step(
-                        "Update the clients that decode this message first. `canary promote` then needs --readers-know."
+                        "Update the clients that decode this message first. Then promote with `--accept newer-outputs`."
                     ),
                 ),
                 is_break=False,

@@ -271,14 +271,6 @@ def _for_service(service: Service, condition: Condition) -> Step:
             return on_kubernetes("get", "seq")
         case "Canary", "AwaitingApproval":
             return on_kubernetes("sequencer approve", name)
-        case "Canary", "VersionTooLow":
-            active = service.status.active
-            has_returned = active is not None and active.run_by is not None
-            return (
-                on_kubernetes("edit", "sms", name)
-                if has_returned
-                else on_kubernetes("sequencer rollback", name)
-            )
         case ("Ready", "Stopped" | "Diverged" | "ChangeBlocked") | ("Canary", "PromotionFailed"):
             return on_kubernetes("describe", "sms", name)
         case "Canary", _ if service.spec.kind != "Machine" or _has_new_image(service):

@@ -31,7 +31,6 @@ class ServicePart(Part, frozen=True):
     paused: bool
     ready: str
     version: int
-    run_by: int | None = None
     canary: CanarySpec | None = None
     active_pod: str | None = None
     verdict: str = "unknown"
@@ -161,7 +160,6 @@ def _part(service: Service, active_pod: str | None) -> ServicePart:
         paused=service.spec.paused,
         ready=service.status.ready or f"0/{service.spec.replicas}",
         version=service.spec.version if active is None else active.version,
-        run_by=None if active is None else active.run_by,
         canary=service.status.canary,
         active_pod=active_pod,
         verdict=service.status.performance.summary,

@@ -167,29 +167,17 @@ class Ownership:
                 kubectl_step(self.kubectl, "Use {command}.", f"kubectl sequencer {instead} {service.name}"),
             )
 
-    def check_forced_promotion(self, service: Service | None, version: int) -> None:
-        """Check that the resource asks for the version that is promoted without checks."""
-        if service is not None and version != service.spec.version:
+    def check_version(self, service: Service | None, version: int | None) -> None:
+        """Check that the version answers, or that the resource names it. The operator would withdraw any other."""
+        if service is None or version in (None, service.spec.version):
+            return
+        if service.status.active is None or version != service.status.active.version:
             raise self._refusal(
                 f"The resource of {service.name} asks for version {service.spec.version}, not {version}.",
                 kubectl_step(
                     self.kubectl,
                     "Set spec.version and spec.image first, with {command}.",
                     f"kubectl edit sms {service.name}",
-                ),
-            )
-
-    def check_repair(self, service: Service | None, version: int | None) -> None:
-        """Check that a repair leaves the version as it is."""
-        active = None if service is None else service.status.active
-        if service is not None and version is not None and (active is None or version != active.runner):
-            instead = "rollback" if active is not None and version < active.runner else "approve"
-            raise self._refusal(
-                f"The operator switches the versions of {service.name}.",
-                kubectl_step(
-                    self.kubectl,
-                    f"Let version {version} answer with {{command}}, and then repair without --version.",
-                    f"kubectl sequencer {instead} {service.name}",
                 ),
             )
 
@@ -209,19 +197,10 @@ class Ownership:
                 ),
             )
 
-    def check_cancellation(self, service: Service | None) -> None:
-        """Check that the operator would not plan the cancelled switch again."""
-        active = None if service is None else service.status.active
-        if service is not None and active is not None and service.spec.version != active.runner:
-            raise self._refusal(
-                f"The resource of {service.name} asks for version {service.spec.version}, so the operator may switch "
-                "to it again.",
-                kubectl_step(
-                    self.kubectl,
-                    f"Set spec.version and spec.image back to version {active.runner} first, with {{command}}.",
-                    f"kubectl edit sms {service.name}",
-                ),
-            )
+    def check_abort(self, service: Service | None) -> None:
+        """Check that a switch is pending. Otherwise an abort must also change the resource."""
+        if service is not None and service.condition("Canary").reason != "Switching":
+            self.check_switch(service, "abort")
 
     def check_deletion(self, service: Service | None) -> None:
         """Check that the operator runs no replica that would register the service again."""

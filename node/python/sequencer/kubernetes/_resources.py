@@ -221,10 +221,9 @@ class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
 
 
 class ActiveVersion(Part, frozen=True):
-    """Active version of a service. An operator up to release 0.2.0 omits `image` and `entrypoints`."""
+    """Active version of a service."""
 
     version: int
-    run_by: int | None = None
     epoch: int = 0
     strict: bool | None = None
     """None with an operator up to release 0.3.0."""
@@ -232,11 +231,6 @@ class ActiveVersion(Part, frozen=True):
     entrypoints: list[str] | None = None
     client_schemas: list[int] | None = None
     inputs: str = "{}"
-
-    @property
-    def runner(self) -> int:
-        """Version whose replicas answer."""
-        return self.run_by or self.version
 
 
 class CanarySpec(Part, frozen=True):

@@ -6,13 +6,13 @@ what that says.
 
 import json
 import secrets
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 from sequencer._problems import Problem
-from sequencer._wordings import Wording
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import NO_REACTION, Kubectl, kubectl_step, watch_until
 from sequencer.kubernetes._resources import PREFIX, SERVICES, CanarySpec, Rollback, Service, read_service
@@ -41,7 +41,7 @@ class CanaryDecision:
     @property
     def is_promoted(self) -> bool:
         """Whether the new version answers."""
-        return _runner(self.service) == self.canary.version
+        return _active_version(self.service) == self.canary.version
 
 
 def approve(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecision:
@@ -61,7 +61,9 @@ def approve(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDec
     def is_due(one: Service) -> bool:
         now = one.status.canary
         is_ready = now is not None and (now.id, now.phase) == (trial.id, "AwaitingApproval")
-        return _runner(one) != trial.version and (is_ready or _is_switching(one) or not _is_observed(one))
+        return _active_version(one) != trial.version and (
+            is_ready or _is_switching(one) or not _is_observed(one)
+        )
 
     found = watch_until(lambda: read_service(kubectl, name), lambda one: not is_due(one), wait_s)
     if wait_s and is_due(found):
@@ -91,7 +93,7 @@ def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecis
         FailedError: There is no new version, it is promoted already, or the operator does not confirm in time.
     """
     found, trial = _with_canary(kubectl, name, wait_s)
-    active = _runner(found)
+    active = _active_version(found)
     text = f"Version {trial.version} of {name} is promoted, or being promoted, so its replicas stay."
     step = kubectl_step(
         kubectl, "Once it answers, {command} returns from it.", f"kubectl sequencer rollback {name}"
@@ -103,7 +105,7 @@ def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecis
     spec, epoch = found.spec, 0 if found.status.active is None else found.status.active.epoch
     aborted = {"version": spec.version, "image": spec.image, "entrypoints": spec.entrypoints, "epoch": epoch}
     annotations = {_APPROVE: None, _ABORT: json.dumps(aborted)}
-    found = _patch(kubectl, name, annotations=annotations, spec=_active_code(kubectl, found))
+    found = _patch(kubectl, name, annotations=annotations, spec=_active_code(found))
     if not wait_s:
         return CanaryDecision(trial, found)
     found = watch_until(lambda: read_service(kubectl, name), _is_observed, wait_s)
@@ -112,7 +114,7 @@ def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecis
             f"The resource names version {active} again, but the operator has not confirmed that within {wait_s:g} s. "
             f"{NO_REACTION}"
         )
-    if _is_switching(found) or _runner(found) != active:
+    if _is_switching(found) or _active_version(found) != active:
         raise too_late.within("", f"The resource names version {active} again.").error(FailedError)
     return CanaryDecision(trial, found)
 
@@ -121,8 +123,7 @@ def roll_back(
     kubectl: Kubectl,
     name: str,
     *,
-    may_lose: bool = False,
-    unchecked_to: int | None = None,
+    accept: Sequence[str] = (),
     wait_s: float = ROLLBACK_WAIT_S,
 ) -> Service:
     """Let the version that answered before continue the present state, and return the service afterwards.
@@ -130,8 +131,7 @@ def roll_back(
     The operator starts the image that the log names for it. The spec stays as it is, and its version is withdrawn.
 
     Args:
-        may_lose: Accept that the previous version drops data that it does not know.
-        unchecked_to: Version to return to without a check, which replicas of release 0.2.0 cannot make.
+        accept: Names of the losses that a refusal has named.
         wait_s: Longest wait for the operator; 0 only makes the request.
 
     Raises:
@@ -142,14 +142,8 @@ def roll_back(
         raise FailedError(
             f"The status of {name} names no active version. See `kubectl describe sms {name}{kubectl.suffix}`."
         )
-    if active.run_by:
-        raise FailedError(
-            f"{name} has returned from version {active.run_by} to version {active.version} already. Deploy "
-            "corrected code as a higher spec.version."
-        )
     leaves, request = active.version, secrets.token_hex(8)
-    options: dict[str, object] = {"leaves": str(leaves), "id": request, "epoch": active.epoch}
-    options |= {"mayLose": may_lose, "uncheckedTo": unchecked_to}
+    options = {"leaves": str(leaves), "id": request, "epoch": active.epoch, "accept": list(accept)}
     found = _patch(kubectl, name, annotations={_RETURN: str(leaves), _RETURN_OPTIONS: json.dumps(options)})
     if not wait_s:
         return found
@@ -158,24 +152,19 @@ def roll_back(
         last = one.status.rollback
         return last if last is not None and last.request == request else Rollback("", message=NO_REACTION)
 
-    def has_returned(one: Service) -> bool:
-        # An operator of release 0.2.0 reports no result.
-        is_run_by_newer = one.status.active is not None and one.status.active.run_by == leaves
-        return is_run_by_newer or result(one).phase == "Returned"
-
     try:
         watch_until(
             lambda: read_service(kubectl, name),
-            lambda one: has_returned(one) or result(one).phase == "Refused",
+            lambda one: result(one).phase in {"Returned", "Refused"},
             wait_s,
         )
     finally:
         # The operator writes the phase `Returning` before the switch, and only if the resource is unchanged. So the
         # answer to this patch tells whether a switch may still follow.
         found = _patch(kubectl, name, annotations={_RETURN: None, _RETURN_OPTIONS: None})
-    if has_returned(found):
-        return found
     last = result(found)
+    if last.phase == "Returned":
+        return found
     if last.phase == "Refused":
         raise FailedError(f"{name} was not rolled back. {last.message}")
     if last.phase == "Returning":
@@ -198,8 +187,8 @@ def _is_switching(service: Service) -> bool:
     return service.condition("Canary").reason in {"Promoting", "Switching"}
 
 
-def _runner(service: Service) -> int | None:
-    return None if service.status.active is None else service.status.active.runner
+def _active_version(service: Service) -> int | None:
+    return None if service.status.active is None else service.status.active.version
 
 
 def _with_canary(kubectl: Kubectl, name: str, wait_s: float) -> tuple[Service, CanarySpec]:
@@ -267,8 +256,8 @@ def _check_promotable(service: Service) -> None:
     # `Ready` becomes true only some seconds after a recovery. So it may describe the halt of the version before, and a
     # new version that is on trial decides alone.
     active = service.status.active
-    halted = str(ready.facts.version or Wording.HALTED_VERSION.read(ready.message))
-    is_current = active is not None and halted == str(active.version)
+    halted = ready.facts.version
+    is_current = active is not None and halted == active.version
     has_stopped = (
         ready.reason in {"Stopped", "Diverged"}
         and is_current
@@ -279,25 +268,14 @@ def _check_promotable(service: Service) -> None:
         raise FailedError(f"The new version of {service.name} cannot answer. {why.message}")
 
 
-def _active_code(kubectl: Kubectl, service: Service) -> dict[str, Any]:
+def _active_code(service: Service) -> dict[str, Any]:
     """Return the fields of the resource that select the code of the replicas that answer."""
-    active, version = service.status.active, _runner(service)
-    if active is not None and active.image:
-        schemas = {} if active.client_schemas is None else {"clientSchemas": active.client_schemas}
-        code = {"version": version, "image": active.image, "entrypoints": active.entrypoints, **schemas}
-        return {**code, **json.loads(active.inputs)}
-    # With an operator of release 0.2.0, only the command line of the replicas names their code.
-    for held in kubectl.read(dict[str, Any], "statefulsets", "-l", f"{PREFIX}/service={service.name}")[
-        "items"
-    ]:
-        container = next(
-            one for one in held["spec"]["template"]["spec"]["containers"] if one["name"] == "replica"
-        )
-        command = container["command"]
-        if command[command.index("--version") + 1] == str(version):
-            entrypoints = command[command.index("run") + 1 : command.index("--name")]
-            return {"version": version, "image": container["image"], "entrypoints": entrypoints}
-    raise FailedError(f"The replicas of version {version} of {service.name} have no StatefulSet.")
+    active = service.status.active
+    if active is None or not active.image:
+        raise FailedError(f"The status of {service.name} does not name the image of its active version.")
+    schemas = {} if active.client_schemas is None else {"clientSchemas": active.client_schemas}
+    code = {"version": active.version, "image": active.image, "entrypoints": active.entrypoints, **schemas}
+    return {**code, **json.loads(active.inputs)}
 
 
 def _patch(

@@ -184,7 +184,7 @@ def _rehearse(found: ServicePlan, export: bytes) -> None:
     found.evidence.append(f"It continues the stored state of position {result.export.position}.")
     if result.lost:
         advice = (
-            "Take the values over in a method that is marked with `@migrates`, or consent with --may-lose."
+            "Take the values over in a method marked with `@migrates`, or accept the loss at the promotion."
         )
         found.breaks.append(
             found.problem("state_lost", f"the switch would lose {', '.join(result.lost)}", advice)

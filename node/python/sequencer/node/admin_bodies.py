@@ -156,26 +156,8 @@ class CheckpointTake(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     lease: Lease | None = None
 
 
-class ServicePromote(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Promote a version that continues the state of the active one."""
-
-    version: Annotated[int, Meta(ge=1, le=VERSION_MAX, description="Version whose code becomes active.")]
-    run_by: Annotated[
-        Annotated[int, Meta(ge=1, le=VERSION_MAX)] | None,
-        Meta(
-            description="Version whose replicas run this code, for a return; null if it has replicas of its own."
-        ),
-    ] = None
-    epoch: Annotated[
-        int,
-        Meta(
-            ge=1,
-            le=U32_MAX,
-            description="Newest epoch that the caller has seen. Refused if there is a newer one (`epoch_changed`).",
-        ),
-    ]
-    at: Annotated[int, Meta(ge=0, le=EXACT_MAX, description="First position; 0 for the next one.")] = 0
-    lease: Lease | None = None
+class StrictGates(Gates, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Conditions for the promotion of a canary; the parameters of the verdict describe them."""
 
 
 Version = Annotated[int, Meta(ge=1, le=VERSION_MAX, description="Version of the code.")]
@@ -183,10 +165,6 @@ Image = Annotated[
     str,
     Meta(max_length=TEXT_BYTES_MAX, description="Any description of an image. The history only records it."),
 ]
-
-
-class StrictGates(Gates, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Conditions for the promotion of a canary; the parameters of the verdict describe them."""
 
 
 class ServiceSwitch(Terms, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -35,7 +35,6 @@ from sequencer.node.admin_bodies import (
     Readiness,
     RestoreStep,
     SavedState,
-    ServicePromote,
     StoreRelease,
     Transfer,
     Trim,
@@ -210,14 +209,6 @@ def delete_service(surface: Surface, service_id: ServiceId, lease: Lease | None)
     return _command(surface, "service_delete", MemberPromote(lease=lease), id=service_id)
 
 
-def promote_service(surface: Surface, service_id: ServiceId, data: ServicePromote) -> Done:
-    """Promote a version with the state of the active one; returns when the promotion is committed.
-
-    The previous version then sends its last outputs. The status of the service shows when its epoch has ended.
-    """
-    return _command(surface, "service_promote", data, id=service_id)
-
-
 def order_reader(surface: Surface, name: ReaderName, data: ReaderOrder) -> Done:
     """Append an order; returns when it is committed. The status shows when the reader has acted on it."""
     body = encode_order(name, data.kind, data.position).hex()
@@ -340,12 +331,6 @@ ROUTES: Final = (
     ),
     change_route(
         "DELETE", "/v1/services/{service_id}", "Release a deleted service's hold on the log.", delete_service
-    ),
-    change_route(
-        "POST",
-        "/v1/services/{service_id}/promote",
-        "Promote a version that continues the state of the active one.",
-        promote_service,
     ),
     *SWITCH_ROUTES,
     change_route("POST", "/v1/readers/{name}/orders", "Announce, direct or delete a reader.", order_reader),

@@ -120,8 +120,7 @@ def halt_error(
         f"(replica numbers: {names}), first at {first.cause}.",
         first,
         Step("Replay the log up to there to find out which side is correct."),
-        Step("{command} names the ways to continue;", "service status"),
-        Step("if the log is correct, that is {command} of the current version.", "service force-promote"),
+        Step("{command} names the ways to continue.", "service status"),
     )
 
 

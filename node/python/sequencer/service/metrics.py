@@ -9,7 +9,6 @@ the values from the host in a thread of its own, so they may be a few messages a
 | `/readyz` | while the replica has caught up with the log and could answer; see `_readiness` |
 | `/schemas` | always, with the newest schema version that the replica can read, by schema id, as JSON |
 | `/role` | always, with what changed code waits for, as JSON |
-| `/canary` | always, with the report of a canary and its verdicts, as JSON; see `_canary_page` |
 | any other | always, with the metrics |
 """
 
@@ -26,7 +25,6 @@ from sequencer.hosting.uploads import uploads_page
 from sequencer.service._host import Host
 from sequencer.service._processing_times import BUCKETS_S
 from sequencer.service._readiness import ReadyState
-from sequencer.service._trial._canary_page import canary_page
 from sequencer.state_machine.onlooker import failed_messages, oldest_request_ns
 
 _LABELS = ["service", "version", "replica"]
@@ -226,9 +224,6 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
 
     probes = {"/healthz": lambda: ProbeAnswer(is_good=True, text="running"), "/readyz": is_ready}
 
-    def canary(query: str) -> bytes:
-        return canary_page(host.canary, query)
-
     def schemas(_: str) -> bytes:
         return msgspec.json.encode({"reads": host.reads})
 
@@ -237,7 +232,6 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
         return msgspec.json.encode({"wait_reason": reason, "waits_for": text})
 
     pages = {
-        "/canary": canary,
         "/role": role,
         "/schemas": schemas,
         "/uploads": lambda _: uploads_page(host.snapshots.uploads, host.snapshots.failures.why),

@@ -21,7 +21,7 @@ class TestedService:
 
     Attributes:
         lost: Attributes, fields and pending timers that the last `upgrade` or `return_from` has dropped, although they
-            held something. On a cluster, such a switch needs `--may-lose`.
+            held something. On a cluster, such a switch needs `--accept`.
     """
 
     __test__ = False  # pytest collects classes whose names begin with `Test`

@@ -5,8 +5,7 @@ from its view of the service, and serves it to the command line and to the opera
 or a socket, and nothing loads the SDK, because nodes import this package.
 """
 
-from sequencer.verdict._findings import advise
 from sequencer.verdict._judge import judge
 from sequencer.verdict._values import HandledSchema, ReplicaReport, Terms, Verdict
 
-__all__ = ["HandledSchema", "ReplicaReport", "Terms", "Verdict", "advise", "judge"]
+__all__ = ["HandledSchema", "ReplicaReport", "Terms", "Verdict", "judge"]

@@ -118,7 +118,7 @@ def _newest_version(view: ServiceView, replicas: Sequence[Replica]) -> int:
 def judge_log(case: Case, terms: Terms) -> Iterator[Unmet]:
     """Yield the reason why the log does not allow the switch, whatever the replicas report."""
     view, version = case.view, case.version
-    cancel = step(view, "Wait for it, or cancel it with {command}.", "cancel NAME")
+    cancel = step(view, "Wait for it, or cancel it with {command}.", "abort NAME")
     start = step(view, "Start a new version with {command}.", start_words(view, runner_of(view) + 1))
     facts = {"active": view.version}
     if view.cluster_version < SWITCH_CLUSTER_VERSION:
@@ -143,7 +143,7 @@ def judge_log(case: Case, terms: Terms) -> Iterator[Unmet]:
         further = step(
             view,
             "To go back further, name the version: {command}.",
-            "canary rollback NAME --to-version VERSION",
+            "rollback NAME --to-version VERSION",
         )
         yield Unmet("already_returned", text, facts, [further], is_lasting=True)
     elif terms.rollback and not version:

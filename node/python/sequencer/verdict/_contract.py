@@ -7,7 +7,6 @@ consent that names it; a consent to every loss does not cover it. No consent let
 clients send: they learn of a switch only after it, and no notice would tell them.
 """
 
-import shlex
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -16,6 +15,7 @@ from sequencer.canary._report import Gates, Unmet
 from sequencer.catalogue.contract import CLIENTS, Conflict
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import ContractCheck, Terms
+from sequencer.verdict.consents import NEWER_OUTPUTS, accepting
 
 
 class Contract(NamedTuple):
@@ -91,7 +91,7 @@ def _between_programs(found: list[Conflict], terms: Terms, gates: Gates) -> Iter
         is_for_the_caller = one.is_assumed and not one.is_switching and one.other == one.reader
         if one.consent in terms.may_lose or (is_for_the_caller and gates.readers_know):
             continue
-        flag = "--readers-know" if is_for_the_caller else f"--accept-conflict {shlex.quote(one.consent)}"
+        flag = accepting(NEWER_OUTPUTS if is_for_the_caller else one.consent)
         steps = *one.steps, Step(f"To switch nevertheless, pass {flag}.")
         yield Unmet("conflict", one.text, one.facts, steps)
 

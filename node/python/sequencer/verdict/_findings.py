@@ -5,18 +5,20 @@ from typing import Final
 
 import msgspec
 
-from sequencer._problems import Step, as_sentences
+from sequencer._problems import Step
 from sequencer.canary._report import CanaryReport, CanaryState, Gates, Unmet, find_unmet
 from sequencer.canary.differences import What
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Terms
-from sequencer.verdict.service_facts import DISPUTED_ANSWERS, halt_of
+from sequencer.verdict.consents import NEWER_OUTPUTS, NO_WAY_BACK, accepting
+from sequencer.verdict.service_facts import DISPUTED_ANSWERS
 
 _CORRECT: Final = Step(
     "Correct the code, or declare intended differences with --expect, and restart the replicas."
 )
-_READERS: Final = Step("If all services and gateways read the new schema version, pass --readers-know.")
-_SKIPS: Final = "final skips"
+_READERS: Final = Step(
+    f"If all services and gateways read the new schema version, pass {accepting(NEWER_OUTPUTS)}."
+)
 _SOURCE: Final = "the log from which it has computed its state"
 _UNACCEPTABLE: Final = 2**32 - 1
 """Count of an objection that no gate accepts, such as a violated invariant."""
@@ -77,14 +79,6 @@ def judge_schemas(case: Case, *, has_contract: bool) -> tuple[list[Unmet], list[
     return obstacles, lost
 
 
-def lost_skips(case: Case) -> list[str]:
-    """Return a loss if the next epoch begins in front of a final skip, and its replicas would run that input."""
-    halt, skipped = halt_of(case.view), case.view.last_skipped
-    # Only replicas before release 0.4.0 report no `saved_at`.
-    is_lenient = any(one.saved_at is None for one in case.reports)
-    return [_SKIPS] if is_lenient and halt is not None and skipped is not None and skipped >= halt else []
-
-
 def lost_source(case: Case) -> list[str]:
     """Return a loss if the log is gone from which a version has computed its state.
 
@@ -97,30 +91,26 @@ def lost_source(case: Case) -> list[str]:
 def judge_losses(case: Case, lost: Sequence[str], messages: Sequence[str], terms: Terms) -> Iterator[Unmet]:
     """Yield the losses that the caller has not accepted. `messages` are those that are types of messages."""
     if "*" not in terms.may_lose and (names := [one for one in lost if one not in terms.may_lose]):
-        advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
+        flags = accepting(*names)
+        advice = f"Convert attributes in a method marked with `@migrates`, or accept the loss with {flags}."
         if case.is_rollback:
             advice += " Of a table, this may be a few rows: the log of the active replicas then counts them."
         step = Step(advice)
         if set(messages).intersection(names):
             step = Step(
-                "Keep the handlers of these messages in a higher version, or accept the loss with --may-lose."
-            )
-        if _SKIPS in names:
-            step = Step(
-                f"Replicas before release 0.4.0 would run the skipped input at {case.view.last_skipped}. Restart them "
-                "with this release, or accept that with --may-lose."
+                f"Keep the handlers of these messages in a higher version, or accept the loss with {flags}."
             )
         if _SOURCE in names:
             step = Step(
                 f"That log is trimmed before position {case.view.kept_from}, so only its running replicas have the "
                 "state. If all of them end before their first snapshot behind the promotion, only a rewind to version "
-                f"{case.view.version} is left. Accept that with --may-lose, and run {{command}} then.",
+                f"{case.view.version} is left. Accept that with {flags}, and run {{command}} then.",
                 "service snapshot",
             )
         if DISPUTED_ANSWERS in names:
             step = Step(
                 f"No replica of version {case.view.version} computes the answers in the log again. Those answers stay: "
-                "list them with {command}, and accept the loss with --may-lose.",
+                f"list them with {{command}}, and accept the loss with {flags}.",
                 "replay",
             )
         yield Unmet(
@@ -177,15 +167,6 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
             )
 
 
-def advise(canary: CanaryReport, gates: Gates, differing: int) -> str:
-    """Return the next steps for the findings of one replica that the gates do not accept, as sentences.
-
-    Args:
-        differing: Highest number of differences among all replicas.
-    """
-    return as_sentences(_steps(canary, gates, differing))
-
-
 def _steps(canary: CanaryReport, gates: Gates, differing: int) -> Iterator[Step]:
     rehearsal = canary.rehearsal
     if _differs(canary, gates) and any(one.what is What.STOP for one in canary.differences):
@@ -202,7 +183,7 @@ def _steps(canary: CanaryReport, gates: Gates, differing: int) -> Iterator[Step]
         )
     if gates.needs_way_back and rehearsal is not None and (rehearsal.way_back or rehearsal.lost):
         yield Step(
-            "Make a rollback possible with `@migrates(to_version=...)`, or do without one: pass --no-way-back."
+            f"Make a rollback possible with `@migrates(to_version=...)`, or do without one: {accepting(NO_WAY_BACK)}."
         )
     if 0 < gates.max_starts < canary.starts:
         yield Step(

@@ -24,12 +24,12 @@ from sequencer.verdict._findings import (
     judge_losses,
     judge_schemas,
     judge_successor,
-    lost_skips,
     lost_source,
 )
 from sequencer.verdict._rehearsals import Rehearsed, judge_return, judge_rounds
 from sequencer.verdict._replicas import choose_method, judge_method, judge_replicas
 from sequencer.verdict._values import Terms, Verdict
+from sequencer.verdict.consents import WITHDRAWN, accepting
 from sequencer.verdict.past_rules import judge_past
 from sequencer.verdict.repairs import judge_repair
 
@@ -47,7 +47,7 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
     if is_possible:
         if is_withdrawn and not terms.reinstate:
             step = Step(
-                "Give corrected code a higher version. To use this version nevertheless, pass --reinstate."
+                f"Give corrected code a higher version. To use this version nevertheless, pass {accepting(WITHDRAWN)}."
             )
             obstacles.append(
                 Unmet(
@@ -65,7 +65,7 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         rehearsed = _judge_rehearsal(case, method, terms)
         contract = judge_contract(case, terms, gates)
         schema_obstacles, lost_messages = judge_schemas(case, has_contract=contract.is_checked)
-        lost = [*rehearsed.lost, *lost_messages, *contract.lost, *lost_skips(case)]
+        lost = [*rehearsed.lost, *lost_messages, *contract.lost]
         rehearsed = rehearsed._replace(lost=lost)
         obstacles += [*rehearsed.obstacles, *schema_obstacles, *contract.obstacles]
         obstacles += judge_losses(

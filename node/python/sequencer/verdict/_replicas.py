@@ -8,6 +8,7 @@ from sequencer._records._switch_records import SwitchMethod, VoidReason
 from sequencer.canary._report import Unmet
 from sequencer.verdict._case import Case
 from sequencer.verdict._values import Terms
+from sequencer.verdict.consents import FEWER_REPLICAS, accepting
 from sequencer.verdict.service_facts import (
     RECORD_METHODS,
     Replica,
@@ -64,7 +65,7 @@ def judge_replicas(case: Case, terms: Terms) -> Iterator[Unmet]:
         yield Unmet("too_few_replicas", text, {"count": count, "needed": needed}, [case.start_step])
     elif count < declared:
         text = f"there are reports of only {count} of {declared} replicas of version {version}"
-        steps = case.start_step, Step("Or accept fewer than --replicas with --allow-unseen.")
+        steps = case.start_step, Step(f"Or do without the others: pass {accepting(FEWER_REPLICAS)}.")
         yield Unmet("too_few_replicas", text, {"count": count, "needed": declared}, steps)
     if count < len(case.new):
         yield Unmet(
@@ -87,7 +88,6 @@ def _silent(replica: Replica) -> Unmet:
         "report_missing",
         f"replica {replica.number} of version {replica.version} sends no reports",
         {"replica": replica.number},
-        (Step("Replicas of releases before 0.3.0 send none: restart them with this release."),),
     )
 
 

@@ -296,10 +296,10 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         is_ready: Whether the switch is allowed, that is, whether `unmet` is empty.
         unmet: What prevents the switch, as sentences without a full stop.
         advice: Next steps for a user of the command line, as sentences.
-        problems: Both as values: one for each entry of `unmet`. Empty from a leader up to release 0.3.0.
+        problems: Both as values: one for each entry of `unmet`.
         is_blocked: Whether `unmet` contains an obstacle that does not go away by waiting, such as a failed conversion.
         may_rehearse: Whether only a new rehearsal is needed to know if the switch is allowed on the current state.
-        lacks_reports: Whether replicas that would answer send no reports, like those of releases before 0.3.0.
+        lacks_reports: Whether replicas that would answer have not reported yet.
         is_halted: Whether the active version has halted. The next one then continues in front of that message.
         is_withdrawn: Whether the version was aborted, or left by a rollback.
         lost: What the switch would drop, whether or not the caller accepts it.
@@ -308,8 +308,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         reports: Reports of the replicas that would answer, by number.
         catalogue_at: Position of the catalogue for which the verdict holds; None if it holds for any.
         is_stale: Whether a replica has yet to check that catalogue, which takes about a second.
-        awaits_round: Whether all that is unmet is a comparison of the state, which the next round makes. None from a
-            leader up to release 0.3.0.
+        awaits_round: Whether all that is unmet is a comparison of the state, which the next round makes.
     """
 
     version: int
@@ -334,4 +333,4 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     reports: tuple[ReplicaReport, ...] = ()
     catalogue_at: int | None = None
     is_stale: bool = False
-    awaits_round: bool | None = None
+    awaits_round: bool = False

@@ -26,11 +26,11 @@ from sequencer.verdict._contract import Contract, judge_contract
 from sequencer.verdict._findings import judge_schemas
 from sequencer.verdict._replicas import judge_replicas
 from sequencer.verdict._values import RepairReport, Terms, Verdict
+from sequencer.verdict.consents import WITHDRAWN
 from sequencer.verdict.service_facts import step
 
 _CORRECT: Final = Step("Roll back or promote corrected code, and correct the state with messages.")
 _NAMED_DECISIONS: Final = 5
-_WITHDRAWN: Final = "withdrawn"
 
 
 def epoch_versions(view: ServiceView) -> dict[int, int]:
@@ -80,7 +80,7 @@ def judge_repair(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         obstacles += [*unreadable, *map(_with_one_consent, contract.obstacles)]
         losses |= {one: one for one in (*lost, *contract.lost)}
     if is_withdrawn := any(one.version == case.version for one in view.withdrawn):
-        losses[_WITHDRAWN] = f"version {case.version} was withdrawn, and would answer again"
+        losses[WITHDRAWN] = f"version {case.version} was withdrawn, and would answer again"
     if is_done:
         obstacles += _judge_findings(found)
         losses |= {name: why for one in found for name, why in one.losses.items()}
@@ -139,7 +139,7 @@ def _judge_log(case: Case, epoch: int) -> Iterator[Unmet]:
             "not_finalized", text, {"cluster_version": view.cluster_version}, [finalize], is_lasting=True
         )
     elif view.switch is not None or view.until is not None:
-        cancel = step(view, "Wait for it, or cancel it with {command}.", "cancel NAME")
+        cancel = step(view, "Wait for it, or cancel it with {command}.", "abort NAME")
         yield Unmet("switch_unfinished", "another switch is pending", {}, [cancel])
     elif epoch not in epoch_versions(view):
         history = step(view, "{command} lists the epochs.", "history NAME")

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer._native import decode_version
-from sequencer._problems import Step, step_of, steps_of
+from sequencer._problems import Step, step_of
 from sequencer._records._switch_records import SwitchMethod
 from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, ServiceStatus
@@ -143,8 +143,8 @@ def had_other_code(view: ServiceView, verdict: Verdict) -> str:
 
 
 def advised_steps(verdict: Verdict) -> tuple[Step, ...]:
-    """Return the steps of a verdict. Only the advice of a released leader must be parsed."""
-    ways = dict.fromkeys(one.steps for one in verdict.problems) or map(steps_of, verdict.advice)
+    """Return the steps of a verdict."""
+    ways = dict.fromkeys(one.steps for one in verdict.problems)
     return tuple(one for steps in ways for one in steps)
 
 

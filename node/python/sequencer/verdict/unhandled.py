@@ -260,7 +260,7 @@ def _describe_rules(service: ServiceStatus) -> Problem | None:
         step(
             service,
             "To make that version active with the new rules",
-            f"canary promote NAME --version {version}",
+            f"promote NAME --version {version}",
         ),
     ]
     return Problem(code, text, {"service": service.name}, tuple(steps))

@@ -329,12 +329,7 @@ def _stranded(facts: ClusterFacts, found: BackupFacts) -> list[str]:
         if one.is_deleted or one.epoch <= 1:
             continue
         has_snapshot = one.name in stored and stored[one.name] in {None, one.version}
-        if one.run_by is not None:
-            sentences.append(
-                f"Service {one.name} runs version {one.version} in the replicas of version {one.run_by}, which its "
-                "manifest cannot bring back: deploy that code as a higher spec.version."
-            )
-        elif one.base_epoch < one.epoch and not has_snapshot:
+        if one.base_epoch < one.epoch and not has_snapshot:
             step = Step("If this lasts", "service snapshot", (one.name,)).render(facts.place)
             sentences.append(
                 f"The stores have no state of version {one.version} of service {one.name} yet. {step}"

@@ -39,7 +39,7 @@ def find_abort(facts: ServiceFacts) -> Abort | None:
     except ValidationError:
         return None
     log = facts.log
-    return found if log is not None and found.epoch == log.epoch and found.version != log.runner else None
+    return found if log is not None and found.epoch == log.epoch and found.version != log.version else None
 
 
 def image_of(version: ServiceFacts) -> LoggedImage:
@@ -74,9 +74,6 @@ def is_approved(trial: ServiceFacts) -> bool:
     """Return whether the operator may switch to a version once it meets all conditions."""
     if _approval(trial) == canary_id(trial):
         return True
-    if trial.lane.previous and _approval(trial) == f"{trial.spec.version}-{service_template_hash(trial)}":
-        # An operator of release 0.2.0 has shown this id.
-        return True
     is_revert = trial.spec.version < _log(trial).version
     return not why_approval(trial) and (is_revert or trial.spec.canary.approval is Approval.AUTOMATIC)
 
@@ -86,7 +83,7 @@ def why_approval(trial: ServiceFacts) -> str:
     log, version, abort = _log(trial), trial.spec.version, find_abort(trial)
     if version in log.withdrawn or (abort is not None and abort.version == version):
         return f"version {version} was aborted or rolled back"
-    if trial.lane.start and is_first_after_restore(trial):
+    if is_first_after_restore(trial):
         return "this is the first switch since the cluster was restored"
     newest = log.history[-1] if log.history else None
     if newest is not None and newest.outcome == "void" and newest.version == version:

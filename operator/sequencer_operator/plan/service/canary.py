@@ -2,19 +2,18 @@
 
 1. A change of `spec.version` starts replicas of that version. They compare themselves with the log, and rehearse the
    switch.
-2. The leader gives its verdict on their reports. Replicas with the code of previous versions are asked directly,
-   because they may be of an earlier release.
+2. The leader gives its verdict on their reports.
 3. If all conditions are met, and `approvals` allows it, the phase is `Promoting`, and `switches` writes the switch.
 """
 
 import json
 import math
-from itertools import zip_longest
+from collections.abc import Sequence
 from typing import Final, Literal
 
 from sequencer_operator.api.service import ActiveVersion, CanaryStatus
 from sequencer_operator.plan.conditions import MESSAGE_MAX, Claim
-from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS, CanaryFacts
+from sequencer_operator.plan.log_facts import CanaryFacts
 from sequencer_operator.plan.service.approvals import (
     canary_id,
     image_of,
@@ -32,7 +31,7 @@ from sequencer_operator.plan.service.verdicts import (
     unmet_by_verdict,
     verdict_on,
 )
-from sequencer_operator.plan.service.versions import is_released, requested, serving
+from sequencer_operator.plan.service.versions import requested, serving
 from sequencer_operator.plan.service_facts import ServiceFacts
 
 _UNMET_SHOWN: Final = 8
@@ -55,16 +54,12 @@ def judge_canary(facts: ServiceFacts) -> CanaryStatus | None:
     )
     if is_withdrawn(trial):
         return known
-    verdict = None if trial.lane.previous else verdict_on(trial)
-    reports = [one for one in (trial.reports if verdict is None else verdict.reports) if one is not None]
+    verdict = verdict_on(trial)
+    reports = () if verdict is None else verdict.reports
     unmet = _unmet(facts, trial, reports)
-    is_crashing = any(pod.trouble.startswith("CrashLoop") and not pod.rejects_standby for pod in trial.pods)
-    if trial.lane.previous:
-        has_failed = log.halt is not None or any(report.state == "failed" for report in reports)
-    else:
-        has_failed = is_released(trial) or (verdict is not None and verdict.is_blocked)
+    is_crashing = any(pod.trouble.startswith("CrashLoop") for pod in trial.pods)
     phase: Phase = "Comparing"
-    if has_failed or is_crashing:
+    if is_crashing or (verdict is not None and verdict.is_blocked):
         phase = "Failed"
     elif not unmet and len(trial.pods) >= 1:
         phase = "Promoting" if is_approved(trial) else "AwaitingApproval"
@@ -106,33 +101,21 @@ def _same_image(new: LoggedImage | None, old: LoggedImage | None, version: int) 
     )
 
 
-def _unmet(facts: ServiceFacts, trial: ServiceFacts, reports: list[CanaryFacts]) -> list[str]:
+def _unmet(facts: ServiceFacts, trial: ServiceFacts, reports: Sequence[CanaryFacts]) -> list[str]:
     """Return all that prevents the switch, the most important first."""
     log = facts.log
     assert log is not None  # noqa: S101  # it names the active version
-    unmet = []
-    if log.halt is not None and trial.lane.previous:
-        unmet.append(
-            f"version {log.version} has stopped at position {log.halt.position}: see condition Ready"
-        )
     if log.is_switching:
-        return [*unmet, f"the switch from version {log.version} has not ended yet"]
+        return [f"the switch from version {log.version} has not ended yet"]
     if returning(facts) is not None:
         return ["a rollback is requested"]
-    unmet += unmet_by_pods(trial)
-    if trial.lane.previous:
-        for pod, report in zip_longest(trial.pods, trial.reports[: len(trial.pods)]):
-            silent = () if pod.trouble else ("it does not answer yet",)
-            unmet += [f"{pod.name}: {reason}" for reason in (silent if report is None else report.unmet)]
-    else:
-        unmet += unmet_by_verdict(trial)
-    unmet += _blinded(facts, reports)
+    unmet = unmet_by_pods(trial) + unmet_by_verdict(trial) + _blinded(facts, reports)
     if facts.is_cluster_restarting and trial.spec.version > log.version:
         unmet.append(f"the members of {facts.spec.cluster_ref} are being restarted")
     return unmet
 
 
-def _blinded(facts: ServiceFacts, reports: list[CanaryFacts]) -> list[str]:
+def _blinded(facts: ServiceFacts, reports: Sequence[CanaryFacts]) -> list[str]:
     """Return which services would skip outputs of the new version, because they do not know their schema version."""
     newer = {one.id: one for report in reports for one in report.newer}
     return [
@@ -149,7 +132,7 @@ def judge_active(facts: ServiceFacts) -> ActiveVersion | None:
     if facts.log is None:
         return facts.status.active if facts.leader is None else None
     log = facts.log
-    found = ActiveVersion(version=log.version, run_by=log.run_by, epoch=log.epoch, strict=log.is_strict)
+    found = ActiveVersion(version=log.version, epoch=log.epoch, strict=log.is_strict)
     active = serving(facts)
     if active is None or active.spec.version == facts.spec.version:
         return found
@@ -183,12 +166,11 @@ def canary_claims(facts: ServiceFacts) -> list[Claim]:
     if active is None or not (had_others or facts.others or active.epoch > 1):
         return []
     last = None if log is None else log.last_switch
-    runner = "" if active.run_by is None else f", run by the replicas of version {active.run_by}"
-    reason = "Returned" if runner or (last is not None and last.is_rollback) else "Promoted"
+    reason = "Returned" if last is not None and last.is_rollback else "Promoted"
     same = ""
     if log is not None and last is not None and reason == "Promoted":
         same = _same_image(read_image(log.image), read_image(last.previous_image), last.continues)
-    return [Claim("Canary", True, reason, f"Version {active.version} answers{runner}. {same}".rstrip())]
+    return [Claim("Canary", True, reason, f"Version {active.version} answers. {same}".rstrip())]
 
 
 def _describe(facts: ServiceFacts, canary: CanaryStatus) -> str:
@@ -234,45 +216,24 @@ def _problem(facts: ServiceFacts) -> tuple[str, str] | None:
             f"No replica has registered the service in the log, so version {version} has no version to continue. It "
             f"replaces version {facts.others[0].version} as soon as no replica of that version is ready."
         )
-    if facts.others and (log is None or log.newest_epoch == 0):
-        text = "The active version is unknown, because no node answers that supports several versions."
-        return "NoLeader" if log is None else "NodesTooOld", text
+    if facts.others and log is None:
+        return "NoLeader", "The active version is unknown, because no leader answers."
     if log is None or log.is_switching:
         return None
     active = serving(facts)
     if active is None:
         return "NoReplicas", (
-            f"The log names version {log.runner} as the active one, but not its image, so nothing answers. Apply the "
-            f"manifest of version {log.runner}. If its replicas then lack the code of an earlier version, see `Bring a "
-            "service back` in docs/guides/kubernetes-services.md."
+            f"The log names version {log.version} as the active one, but not its image, so nothing answers. Apply the "
+            f"manifest of version {log.version}."
         )
-    failed = next((one for one in active.reports if one is not None and one.state == "failed"), None)
-    running = {one.version for one in facts.others} | ({version} if facts.set is not None else set())
-    rewind = service_step(facts, "{command}, ", "service rewind", ("--wait", "0"))
-    rewind += service_step(facts, "and then {command}", "service take-over")
     if log.lacks_source and active.pods and all(pod.fails for pod in active.pods):
+        rewind = service_step(facts, "{command}, ", "service rewind", ("--wait", "0"))
+        rewind += service_step(facts, "and then {command}", "service take-over")
         return "PromotionFailed", (
-            f"Version {log.runner} has computed its own state from log that is trimmed now, and its pods do not "
+            f"Version {log.version} has computed its own state from log that is trimmed now, and its pods do not "
             f"start. If they say that they lack that log, return to the previous version and its state with {rewind}."
         )
-    if failed is not None and any(one.version in running for one in active.lane.previous):
-        return "PromotionFailed", (
-            f"Version {log.runner} was promoted, but has stopped: {'; '.join(failed.unmet)[:800]}. The previous "
-            "version still has the state from before the promotion. If the new one has answered nothing, return with "
-            f"{rewind}."
-        )
-    if version in {log.version, log.runner} or requested(facts) is not None:
-        return None
-    if version > log.runner:
-        return "NodesTooOld", (
-            f"spec.canary.recompute needs cluster version {VERSION_WITH_TRANSFERS}. Upgrade SequencerCluster "
-            f"{facts.spec.cluster_ref} to the current release, and let the operator finalize the upgrade."
-        )
-    back = service_step(facts, "Return to the version before it with {command}, or give", "rollback")
-    return "VersionTooLow", (
-        f"Version {log.version} answers, and version {version} of this resource is not started, because it is below "
-        f"version {log.runner}. {back if log.run_by is None else 'Give'} its code a version above {log.runner}."
-    )
+    return None
 
 
 def _rounded(count: int) -> int:

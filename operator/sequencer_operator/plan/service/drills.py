@@ -28,7 +28,6 @@ from sequencer_operator.plan.names import (
     service_labels,
 )
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod
-from sequencer_operator.plan.service.lanes import CODE_PATH, code_containers, previous_arguments
 from sequencer_operator.plan.service.user_settings import add_user_settings
 from sequencer_operator.plan.service.versions import serving
 from sequencer_operator.plan.service_facts import ServiceFacts
@@ -56,9 +55,8 @@ def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
     pod: JsonObject = {
         "restartPolicy": "Never",
         **unprivileged_pod(spec, facts.user_id),
-        "initContainers": code_containers(facts),
         "containers": [_container(facts, backup)],
-        "volumes": [{"name": name, "emptyDir": {}} for name in ("scratch", "previous")],
+        "volumes": [{"name": "scratch", "emptyDir": {}}],
     }
     if spec.placement.node_selector:
         pod["nodeSelector"] = dict(spec.placement.node_selector)
@@ -102,7 +100,6 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
             *("--version", str(spec.version)),
             *("--bad-input", spec.bad_input.value.lower()),
             *("--scratch", SCRATCH_PATH),
-            *previous_arguments(facts),
         ],
         "env": [
             {"name": "SEQUENCER_CLUSTER", "valueFrom": cluster},
@@ -113,7 +110,6 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
         "resources": amounts(spec.resources.cpu, spec.resources.memory),
         "securityContext": locked_down(),
         "volumeMounts": [
-            {"name": "previous", "mountPath": CODE_PATH, "readOnly": True},
             {"name": "scratch", "mountPath": SCRATCH_PATH},
             {"name": "scratch", "mountPath": "/tmp"},  # noqa: S108  # a volume of the pod's own
         ],

@@ -32,7 +32,7 @@ def with_accepted_image(facts: ServiceFacts) -> ServiceFacts:
     rest = replace(facts, pods=tuple(pod for pod in facts.pods if pod is not tried[-1]))
     if log is None:
         return replace(rest, is_fixed=True) if has_returned else facts
-    logged = read_image(log.image) if log.run_by is None else None
+    logged = read_image(log.image)
     if logged is None or logged.is_of(facts.spec) or not (has_returned or all(pod.trouble for pod in tried)):
         return facts
     return replace(rest, spec=logged_spec(facts, facts.spec.version, logged), pinned_image=logged.pinned)

@@ -21,7 +21,7 @@ from sequencer_operator.plan.service_facts import ServiceFacts
 
 _HALTS: Final = {"Stopped", "Diverged", "NoReplicas", "ReaderStopped", "ReaderOff"}
 """Reasons of `Ready` that no restart of the same pods ends."""
-_DEAD_ENDS: Final = {"Withdrawn", "VersionTooLow", "NodesTooOld", "NoReplicas", "PromotionFailed"}
+_DEAD_ENDS: Final = {"Withdrawn", "NoReplicas", "PromotionFailed"}
 """Reasons of `Canary` for which the requested version does not get its turn."""
 
 
@@ -87,8 +87,7 @@ def _version_gap(facts: ServiceFacts, canary: CanaryStatus | None, claims: Mappi
     if canary.phase == "AwaitingApproval":
         has_failed = any(one.outcome == "void" and one.version == spec.version for one in log.history[-1:])
         return Gap(claim.reason, claim.message) if canary.is_rollback or has_failed else None
-    allowed = spec.canary.max_differences if spec.canary.recompute else 0
-    differs = not canary.is_rollback and canary.different > allowed
+    differs = not canary.is_rollback and canary.different > 0
     # The reports of pods that are being replaced say nothing about the request.
     has_failed = (canary.phase == "Failed" or differs) and len(_current(trial)) == len(trial.pods)
     if canary.phase != "Promoting" and (has_failed or _cannot_start(trial)):

@@ -6,12 +6,10 @@ from sequencer_operator.api.service import ServiceKind
 from sequencer_operator.plan.advice import CODE_MISSING
 from sequencer_operator.plan.facts import PodFacts
 from sequencer_operator.plan.log_facts import Halt
-from sequencer_operator.plan.service.versions import can_transfer
 from sequencer_operator.plan.service_facts import ServiceFacts
 from sequencer_operator.plan.steps import Step
 
 _ERROR_MAX: Final = 500
-_RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
 
 
 def service_step(facts: ServiceFacts, purpose: str, command: str, arguments: tuple[str, ...] = ()) -> str:
@@ -30,13 +28,11 @@ def describe_divergence(facts: ServiceFacts, detail: str = "") -> str:
     assert log is not None  # noqa: S101  # it has the divergence
     numbers = ", ".join(map(str, log.diverged))
     detail = detail or f": these replicas differ from the log: {numbers}"
-    runner = () if log.run_by is None else ("--run-by", str(log.run_by))
-    replay = Step("If {command} confirms the log,", "replay").render()
-    again = service_step(
-        facts, "go on with {command}.", "service force-promote", ("--version", str(log.version), *runner)
-    )
-    other = f" {_ways_with_transfer(facts, 'behind the last answer')}." if can_transfer(facts) else ""
-    return f"Version {log.version} has diverged{detail}. Keep its pods as they are.{other} {replay} {again}"
+    ways = _ways_with_transfer(facts, "behind the last answer")
+    same = Step(
+        "If {command} confirms the log, the present image will do as that higher version.", "replay"
+    ).render()
+    return f"Version {log.version} has diverged{detail}. Keep its pods as they are. {ways}. {same}"
 
 
 def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
@@ -53,19 +49,10 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     needs_code = halt.code != "input_failed"
     if halt.code == "code_missing":
         way = CODE_MISSING.next_step.removesuffix(".")
-    elif can_transfer(facts) and (log.is_transferring or not log.is_switching):
-        way = _ways_with_transfer(facts)
-    elif log.is_switching and facts.spec.version > log.runner:
+    elif log.is_switching and not log.is_transferring:
         way = service_step(facts, "Let the promoted version continue with {command}", "service take-over")
-    elif log.run_by is not None:
-        # This code is a copy from the image of its own version, so no other spec.image corrects it.
-        way = f"Deploy corrected code as a spec.version above {log.runner}, and let it take over as in {_RUNBOOK}"
-    elif facts.spec.version == log.runner:
-        way = "Set spec.image to corrected code and keep spec.version"
     else:
-        way = f"Set spec.image to corrected code and set spec.version back to {log.runner}"
-        if facts.spec.version > log.runner:
-            way += f", or let version {facts.spec.version} take over as in {_RUNBOOK}"
+        way = _ways_with_transfer(facts)
     skip = service_step(facts, ", or skip the message with {command}", "service skip", (str(halt.position),))
     show = (
         service_step(facts, " {command} shows the values.", "service status") if "«…»" in halt.error else ""
@@ -80,7 +67,7 @@ def _ways_with_transfer(facts: ServiceFacts, where: str = "in front of that mess
     """Return how another version can continue in front of the message."""
     assert facts.log is not None  # noqa: S101  # it has the halt
     log = facts.log
-    way = f"Deploy corrected code as a spec.version above {log.runner}, and "
+    way = f"Deploy corrected code as a spec.version above {log.version}, and "
     way += service_step(facts, f"let it continue {where} with {{command}}", "approve")
     last = log.last_switch
     if last is not None and last.is_transfer and not last.is_rollback and last.previous_image:

@@ -185,9 +185,9 @@ def _has_new_code(facts: ServiceFacts) -> bool:
 def _is_active(facts: ServiceFacts) -> bool:
     """Return whether these replicas answer, and no pod of theirs shows the new image already; see `failed_image`."""
     known = facts.status.active
-    last = known.run_by or known.version if known is not None and facts.leader is None else 0
-    runner = last if facts.log is None else facts.log.runner
-    return runner == facts.spec.version and not _current(facts, facts.pods)
+    last = known.version if known is not None and facts.leader is None else 0
+    active = last if facts.log is None else facts.log.version
+    return active == facts.spec.version and not _current(facts, facts.pods)
 
 
 def _has_passed(facts: ServiceFacts) -> bool:

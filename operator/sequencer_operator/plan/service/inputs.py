@@ -27,7 +27,7 @@ def judge_inputs(facts: ServiceFacts, active: ServiceFacts | None) -> list[Versi
     if facts.log is None or active is None or active.set is None or active.is_fixed:
         return facts.status.inputs
     spec, last = active.spec, facts.log.last_switch
-    logged = read_image(facts.log.image) if facts.log.run_by is None else None
+    logged = read_image(facts.log.image)
     if logged is not None and not logged.is_of(spec) and _records(facts, spec.version, logged):
         # The new image has not been accepted yet, so the previous one may have to return.
         return facts.status.inputs

@@ -1,10 +1,7 @@
-"""What the StatefulSet of one version records about its replicas, and the arguments and containers that follow from it.
+"""What the StatefulSet of one version records about its replicas, and the arguments that follow from it.
 
 The annotations of a StatefulSet record what it was created from, so that later changes of the resource, which concern
 the next version, restart no replica. They never decide which version answers, or which one a rollback returns to.
-
-Before cluster version 3, and with images of earlier releases, the state cannot cross a switch as data. The new replicas
-then need the code of the previous versions too, and an init container of each previous image copies it into the pod.
 """
 
 import json
@@ -16,10 +13,8 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import ExpectedDifference, OutsideGate, StateMachineServiceSpec
 from sequencer_operator.plan.containers import own_container
 from sequencer_operator.plan.names import CODE_ANNOTATION, PREVIOUS_ANNOTATION
-from sequencer_operator.plan.pod_parts import amounts, locked_down
-from sequencer_operator.plan.service_facts import Lane, PreviousVersion, ServiceFacts
+from sequencer_operator.plan.service_facts import Lane, ServiceFacts
 
-CODE_PATH: Final = "/previous"
 _SHARED: Final = {
     *("cluster_ref", "kind", "agree", "state", "config", "network", "pod", "start", "starts_with"),
     *("replicas", "resources", "restart", "canary", "paused", "deletion_policy"),
@@ -27,35 +22,6 @@ _SHARED: Final = {
 """Fields of the spec that apply to all versions. The others belong to the version that the resource names."""
 _CODE_BYTES_MAX: Final = 64 << 10
 """All annotations of an object may have 256 KiB together."""
-
-COPY: Final = """
-import importlib.util, os, pathlib, shutil, sys
-sys.path.insert(0, os.getcwd())
-target, *names = sys.argv[1:]
-for top in dict.fromkeys(name.partition(":")[0].partition(".")[0] for name in names):
-    spec = importlib.util.find_spec(top)
-    if spec is None:
-        sys.exit(f"the image has no module {top}")
-    places = list(spec.submodule_search_locations or ())
-    base = pathlib.Path(places[0] if places else spec.origin).parent
-    own = base / top if places else pathlib.Path(spec.origin)
-    if "site-packages" in base.parts or "dist-packages" in base.parts:
-        found = [own]
-    elif base == base.parent:
-        found = [own, *base.glob("*.py"), *(path.parent for path in base.glob("*/__init__.py"))]
-    else:
-        found = [path for path in base.iterdir() if not path.name.startswith(".") and os.access(path, os.R_OK)]
-    for path in dict.fromkeys(found):
-        copy = pathlib.Path(target) / path.name
-        if path.is_file():
-            shutil.copyfile(path, copy)
-        elif path.is_dir() and not (path / "pyvenv.cfg").exists():
-            shutil.copytree(path, copy, dirs_exist_ok=True, ignore_dangling_symlinks=True)
-"""
-"""Copies the directory of each entrypoint, without hidden files and virtual environments.
-
-Of installed packages it copies only that of the entrypoint, and of the root directory only modules and packages.
-"""
 
 
 def code_fields(spec: StateMachineServiceSpec) -> JsonObject:
@@ -97,14 +63,9 @@ def gate_arguments(gates: list[OutsideGate]) -> tuple[str, ...]:
 
 def write_lane(lane: Lane) -> str:
     """Encode what cannot be derived from the resource later, for the annotation."""
-    previous = [
-        {"version": one.version, "image": one.image, "entrypoints": list(one.entrypoints)}
-        for one in lane.previous
-    ]
-    # The text is part of the template's hash, so keys of later releases appear only if they are set.
-    later: JsonObject = {"gates": list(lane.gates), "start": lane.start, "released": lane.released}
-    later |= {"inProcess": lane.is_in_process}
-    record = {"previous": previous, "expected": list(lane.expected)}
+    # The text is part of the template's hash. So it keeps its first form, and later keys appear only if they are set.
+    record = {"previous": [], "expected": list(lane.expected)}
+    later = {"gates": list(lane.gates), "start": lane.start, "inProcess": lane.is_in_process}
     return json.dumps(record | {key: value for key, value in later.items() if value}, sort_keys=True)
 
 
@@ -115,13 +76,8 @@ def read_lane(found: JsonObject, service: str) -> Lane:
     return Lane(
         name="" if metadata["name"] == service else metadata["name"],
         first_replica=int((spec.get("ordinals") or {}).get("start", 0)),
-        previous=tuple(
-            PreviousVersion(version=one["version"], image=one["image"], entrypoints=tuple(one["entrypoints"]))
-            for one in record.get("previous", ())
-        ),
         start=record.get("start", ""),
         is_in_process=record.get("inProcess", False),
-        released=record.get("released", ""),
         expected=tuple(record.get("expected", ())),
         gates=tuple(record.get("gates", ())),
     )
@@ -137,44 +93,11 @@ def version_of(found: JsonObject) -> tuple[int, str, tuple[str, ...]] | None:
     return int(command[command.index("--version") + 1]), str(container["image"]), entrypoints
 
 
-def copied_versions(facts: ServiceFacts) -> tuple[PreviousVersion, ...]:
-    """Return the versions whose code is copied into new pods, oldest first."""
-    return facts.lane.previous if facts.copied is None else (facts.copied,)
-
-
-def previous_arguments(facts: ServiceFacts) -> list[str]:
-    """Return the arguments with the code of previous versions."""
-    line = []
-    for one in copied_versions(facts):
-        line += ["--previous", f"{one.version}={CODE_PATH}/{one.version} {' '.join(one.entrypoints)}"]
-    return line
-
-
 def version_arguments(facts: ServiceFacts) -> list[str]:
-    """Return the arguments for a canary: how it gets its state, expected differences, and gates."""
-    line = [f"--{facts.lane.start}"] if facts.lane.start else []
-    line += previous_arguments(facts)
+    """Return the arguments for a canary: to wait for the state, expected differences, and gates."""
+    line = ["--standby"] if facts.lane.start else []
     for text in facts.lane.expected:
         line += ["--expect", text]
     for text in facts.lane.gates:
         line += ["--gate", text]
     return line
-
-
-def code_containers(facts: ServiceFacts) -> list[JsonObject]:
-    """Build the init containers that copy the code of previous versions into the pod."""
-    resources = facts.spec.resources
-    return [
-        {
-            "name": f"version-{one.version}",
-            "image": one.image,
-            "imagePullPolicy": facts.spec.image_pull_policy.value,
-            "command": ["python3", "-c", COPY, f"{CODE_PATH}/{one.version}", *one.entrypoints],
-            "resources": amounts(resources.cpu, resources.memory),
-            "securityContext": locked_down(),
-            "volumeMounts": [
-                {"name": "previous", "mountPath": f"{CODE_PATH}/{one.version}", "subPath": str(one.version)}
-            ],
-        }
-        for one in copied_versions(facts)
-    ]

@@ -182,10 +182,6 @@ def _is_wanted(facts: ServiceFacts, wanted: JsonObject) -> bool:
     """Compare the template by its hash, so that a new version of the operator updates no StatefulSet."""
     found = facts.objects.get(("StatefulSet", facts.lane.name or facts.owner.name), {}).get("spec", {})
     keys = ("replicas", "persistentVolumeClaimRetentionPolicy")
-    copies = found.get("template", {}).get("spec", {}).get("initContainers") or ()
-    has_copies = any(one["name"].startswith("version-") for one in copies)
-    if facts.log is not None and not facts.lane.previous and has_copies != (facts.copied is not None):
-        return False
     return (
         facts.set is not None
         and facts.set.template == service_template_hash(facts)
@@ -294,7 +290,7 @@ def _outage(facts: ServiceFacts) -> dict[str, Claim]:
     elif log is not None and not log.is_switching and serving(facts) is None:
         reason, text, is_total = (
             "NoReplicas",
-            f"Version {log.runner} has no replicas: see condition Canary.",
+            f"Version {log.version} has no replicas: see condition Canary.",
             True,
         )
     else:

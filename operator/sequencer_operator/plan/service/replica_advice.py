@@ -44,11 +44,6 @@ _STEPS: Final[dict[str, Advice]] = {
     "wrong_config": _CONFIG,
     "variable_not_set": _CONFIG,
     "invalid_variable": _CONFIG,
-    "cannot_recompute": Advice(
-        "ReplicasNotReady",
-        "Here, --recompute is spec.canary.recompute, and --store is spec.backup of the cluster.",
-    ),
-    "recompute_needed": Advice("ReplicasNotReady", "Here, --recompute is spec.canary.recompute."),
     "code_unchecked": Advice(
         "CodeUnchecked",
         "Return to the previous spec.image until the service has answered a message and taken a snapshot, or set "

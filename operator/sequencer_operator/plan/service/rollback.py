@@ -3,7 +3,7 @@
 1. The annotation `sequencer.dev/return-from` names the version to leave. `sequencer.dev/return-options` may add the
    identity of the request, the epoch that the user has seen, and the consent of the user.
 2. The log names the target and its image. The operator starts that image as a standby, which rehearses the switch on
-   the current state. Replicas with the code of previous versions make the rehearsal themselves, and then run that code.
+   the current state.
 3. If the rehearsal finds no obstacle, the operator writes the switch. Otherwise it refuses: at once for an obstacle,
    and after `CHECK_S_MAX` if the checks do not end.
 
@@ -18,16 +18,15 @@ from pydantic import ValidationError
 
 from sequencer_operator.api.common import Model
 from sequencer_operator.api.service import RollbackStatus, ServiceKind
-from sequencer_operator.plan.actions import Action, Reason, SwitchVersion
+from sequencer_operator.plan.actions import Action
 from sequencer_operator.plan.conditions import MESSAGE_MAX, write_time
-from sequencer_operator.plan.log_facts import LoggedService, RollbackCheck
+from sequencer_operator.plan.log_facts import LoggedService
 from sequencer_operator.plan.names import RETURN_ANNOTATION, RETURN_OPTIONS_ANNOTATION
 from sequencer_operator.plan.service.approvals import image_of, is_first_after_restore, is_withdrawn
-from sequencer_operator.plan.service.halts import describe_halt, service_step
+from sequencer_operator.plan.service.halts import service_step
 from sequencer_operator.plan.service.images import read_image
 from sequencer_operator.plan.service.inputs import logged_spec
 from sequencer_operator.plan.service.verdicts import (
-    ALL,
     switch_order,
     unmet_by_pods,
     unmet_by_verdict,
@@ -35,8 +34,6 @@ from sequencer_operator.plan.service.verdicts import (
 )
 from sequencer_operator.plan.service.versions import (
     as_rollback,
-    is_released,
-    returns_by_transfer,
     serving,
     version_facts,
 )
@@ -56,8 +53,8 @@ class _Options(Model):
     id: str = ""
     epoch: int | None = None
     """Epoch that was active when the user made the request."""
-    may_lose: bool = False
-    unchecked_to: int | None = None
+    accept: tuple[str, ...] = ()
+    """Names of the losses that the user accepts."""
 
 
 class _RollbackCheck(NamedTuple):
@@ -76,8 +73,8 @@ def is_rollback_open(facts: ServiceFacts) -> bool:
 
 def returning(facts: ServiceFacts) -> ServiceFacts | None:
     """Return the facts of the older version that an open request needs replicas of; None if there is none."""
-    log, active = facts.log, serving(facts)
-    if log is None or active is None or not is_rollback_open(facts) or not returns_by_transfer(facts, active):
+    log = facts.log
+    if log is None or serving(facts) is None or not is_rollback_open(facts):
         return None
     if _logged_result(facts, log) or _why_impossible(facts, log) or _why_no_target(facts, log):
         return None
@@ -95,7 +92,7 @@ def returning(facts: ServiceFacts) -> ServiceFacts | None:
 
 def accepted_losses(facts: ServiceFacts) -> tuple[str, ...]:
     """Return the data whose loss the request accepts."""
-    return ALL if _options(facts).may_lose else ()
+    return _options(facts).accept
 
 
 def judge_rollback(facts: ServiceFacts) -> RollbackStatus | None:
@@ -128,18 +125,9 @@ def plan_rollback(facts: ServiceFacts) -> list[Action]:
         return []
     if found is None or found.phase != "Returning" or found.version is None:
         return []
-    if (older := returning(facts)) is not None and (active := serving(facts)) is not None:
-        return [switch_order(older, active, may_lose=accepted_losses(facts), request=_logged_request(facts))]
-    return [
-        SwitchVersion(
-            leader=facts.leader,
-            service=log.id,
-            version=found.version,
-            run_by=log.version,
-            epoch=log.newest_epoch,
-            reason=Reason.RETURNED,
-        )
-    ]
+    if (older := returning(facts)) is None or (active := serving(facts)) is None:
+        return []
+    return [switch_order(older, active, may_lose=accepted_losses(facts), request=_logged_request(facts))]
 
 
 def _options(facts: ServiceFacts) -> _Options:
@@ -180,33 +168,15 @@ def _judge(facts: ServiceFacts) -> _RollbackCheck:
         return _RollbackCheck("Checking", "Another switch of the version has not ended.")
     if why := _why_impossible(facts, log):
         return _RollbackCheck("Refused", why)
-    active = serving(facts)
-    if active is not None and returns_by_transfer(facts, active):
-        older = returning(facts)
-        return (
-            _RollbackCheck("Refused", _why_no_target(facts, log))
-            if older is None
-            else _judge_standby(older, log)
-        )
-    if log.halt is not None:
-        # The switch would wait for ever for the last output of the halted version, and block all later switches.
-        return _RollbackCheck("Refused", f"A rollback does not help. {describe_halt(facts, log.halt)}")
-    if active is None or not active.lane.previous:
-        return _RollbackCheck(
-            "Refused",
-            f"The replicas of version {log.version} do not have the code of an earlier version. {_FORWARD}",
-        )
-    if facts.awaits_permissions:
-        return _RollbackCheck("Checking", "The members do not have the permissions of this service yet.")
-    return _judge_reports(active, log)
+    if (older := returning(facts)) is not None:
+        return _judge_standby(older, log)
+    lacking = f"Version {log.version} has no replicas that could hand over the state: see condition Canary."
+    return _RollbackCheck("Refused", _why_no_target(facts, log) or lacking)
 
 
 def _logged_result(facts: ServiceFacts, log: LoggedService) -> _RollbackCheck | None:
     """Return what the log says about the request; None if it has no switch for it."""
     leaves, known = facts.owner.annotations[RETURN_ANNOTATION], _known(facts)
-    if log.run_by is not None and str(log.run_by) == leaves:
-        text = f"Version {log.version} answers, run by the replicas of version {log.run_by}."
-        return _RollbackCheck("Returned", text, log.version)
     last = log.last_switch
     if last is not None and last.is_rollback and str(last.continues) == leaves:
         return _RollbackCheck("Returned", f"Version {log.version} answers.", log.version)
@@ -230,10 +200,6 @@ def _why_impossible(facts: ServiceFacts, log: LoggedService) -> str:
         return f"The request is for version {leaves}, but version {log.version} answers."
     if epoch not in {None, log.epoch}:
         return f"The request is for epoch {epoch}, but the service is in epoch {log.epoch}."
-    if log.run_by is not None:
-        return (
-            f"The service has returned from version {log.run_by} to version {log.version} already. {_FORWARD}"
-        )
     if facts.spec.paused:
         return "The service is paused. Set spec.paused to false, and request the rollback again."
     if facts.spec.version > log.version and not is_withdrawn(facts):
@@ -279,14 +245,10 @@ def _judge_standby(older: ServiceFacts, log: LoggedService) -> _RollbackCheck:
             f"Push that image again. Or apply a manifest of version {target}, "
             + service_step(older, "and run {command}.", "approve"),
         )
-    if _options(older).unchecked_to not in {None, target}:
-        return _RollbackCheck(
-            "Refused", f"Version {log.version} has continued version {target}. Omit --unchecked-to."
-        )
-    if verdict is not None and verdict.lost and not _options(older).may_lose:
+    if verdict is not None and not set(verdict.lost) <= set(accepted_losses(older)):
         return _RollbackCheck("Refused", _loss(older, target, list(verdict.lost)))
     unmet = unmet_by_pods(older) + unmet_by_verdict(older)
-    if is_released(older) or (verdict is not None and verdict.is_blocked):
+    if verdict is not None and verdict.is_blocked:
         return _RollbackCheck("Refused", f"There is no way back: {'; '.join(unmet)}. {_FORWARD}")
     if verdict is not None and "conflict" in verdict.codes:
         why = verdict.unmet[verdict.codes.index("conflict")]
@@ -300,61 +262,5 @@ def _judge_standby(older: ServiceFacts, log: LoggedService) -> _RollbackCheck:
 
 def _loss(facts: ServiceFacts, target: int, lost: list[str]) -> str:
     purpose = "Accept this with {command}, or deploy corrected code as a higher spec.version."
-    step = service_step(facts, purpose, "rollback", ("--may-lose",))
+    step = service_step(facts, purpose, "rollback", tuple(word for one in lost for word in ("--accept", one)))
     return f"Version {target} would lose {', '.join(lost)}. {step}"
-
-
-def _judge_reports(active: ServiceFacts, log: LoggedService) -> _RollbackCheck:
-    """Combine the reports of the replicas of the active version."""
-    options = _options(active)
-    checks: dict[str, RollbackCheck | None] = {}
-    for pod, report in zip(active.pods, active.reports, strict=False):
-        if report is not None and report.state == "failed":
-            return _RollbackCheck(
-                "Refused", f"{pod.name} has stopped: {'; '.join(report.unmet)}. Fix that first."
-            )
-        if report is not None and report.state == "active":
-            checks[pod.name] = report.rollback
-    if len(checks) < max(active.spec.replicas, len(active.pods), 1):
-        silent = ", ".join(pod.name for pod in active.pods if pod.name not in checks) or "pods are missing"
-        return _RollbackCheck("Checking", f"Not all replicas run and have read the log: {silent}.")
-    current = {replica: one for replica, one in checks.items() if one is not None}
-    for replica, check in current.items():
-        if check.epoch == log.epoch and check.is_final:
-            return _RollbackCheck("Refused", f"There is no way back: {'; '.join(check.unmet)}. {_FORWARD}")
-        if check.epoch != log.epoch or check.unmet:
-            return _RollbackCheck(
-                "Checking", f"{replica}: {'; '.join(check.unmet) or 'it has checked another epoch'}."
-            )
-    targets = {check.to for check in current.values()}
-    carried = [one.version for one in active.lane.previous]
-    if options.unchecked_to is not None:
-        targets.add(options.unchecked_to)
-    elif len(current) < len(checks):
-        guess = str(carried[0]) if len(carried) == 1 else "VERSION"
-        step = service_step(
-            active, "Or return without the checks: {command},", "rollback", ("--unchecked-to", guess)
-        )
-        return _RollbackCheck(
-            "Refused",
-            f"The replicas of version {log.version} are of a release that cannot check whether a rollback drops data "
-            "or stops the service. Set spec.image to the same code on the current release, and request the rollback "
-            f"again. {step} with the version that answered before version {log.version}.",
-        )
-    target = min(targets)
-    if len(targets) > 1 or target not in carried:
-        return _RollbackCheck(
-            "Refused",
-            f"The target is not one version whose code the replicas have: the replicas and the request name "
-            f"{_listed(sorted(targets))}, and the replicas have {_listed(carried)}. {_FORWARD}",
-        )
-    lost = sorted({one for check in current.values() for one in check.lost})
-    if lost and not options.may_lose:
-        return _RollbackCheck("Refused", _loss(active, target, lost))
-    return _RollbackCheck(
-        "Returning", f"Version {target} answers once version {log.version} has sent its last output.", target
-    )
-
-
-def _listed(versions: list[int]) -> str:
-    return ", ".join(map(str, versions))

@@ -50,7 +50,7 @@ def _on_trial(facts: ServiceFacts) -> tuple[list[SetFacts], list[PodFacts]]:
     """Return the StatefulSets and the pods of a raised version, and of an image that has not passed."""
     trial = requested(facts)
     found = [(facts.canary_set, facts.canary_pods)] if is_unproved(facts) else []
-    if trial is not None and facts.log is not None and trial.spec.version > facts.log.runner:
+    if trial is not None and facts.log is not None and trial.spec.version > facts.log.version:
         found.append((trial.set, trial.pods))
     return [held for held, _ in found if held is not None], [pod for _, pods in found for pod in pods]
 

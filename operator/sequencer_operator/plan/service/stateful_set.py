@@ -37,9 +37,6 @@ from sequencer_operator.plan.service.command import (
     takeover_timeout_s,
 )
 from sequencer_operator.plan.service.lanes import (
-    CODE_PATH,
-    code_containers,
-    copied_versions,
     write_code,
     write_lane,
 )
@@ -61,7 +58,7 @@ def service_template_hash(facts: ServiceFacts) -> str:
     wanted: object = replica_fields(facts.spec)
     if facts.spec.kind in (ServiceKind.GATEWAY, ServiceKind.READER):
         wanted = [wanted, takeover_timeout_s(facts)]
-    if facts.lane.previous or facts.lane.start:
+    if facts.lane.start:
         wanted = [wanted, write_lane(facts.lane)]
     if facts.tls:
         wanted = [wanted, facts.tls]
@@ -196,9 +193,6 @@ def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
             {"name": "scratch", "emptyDir": {"sizeLimit": "64Mi"}},
         ],
     }
-    if copied_versions(facts):
-        pod["initContainers"] = code_containers(facts)
-        pod["volumes"].append({"name": "previous", "emptyDir": {}})
     if spec.placement.node_selector:
         pod["nodeSelector"] = dict(spec.placement.node_selector)
     if spec.state.type is StateType.EPHEMERAL:
@@ -244,8 +238,6 @@ def _container(facts: ServiceFacts) -> JsonObject:
         # The volume may have snapshots of the ancestor, from behind the point of the restore. A reader compares its
         # checkpoint with the restore itself, and must not hide that its database is ahead.
         mounts[1]["subPath"] = restored
-    if copied_versions(facts):
-        mounts.append({"name": "previous", "mountPath": CODE_PATH, "readOnly": True})
     if spec.config is not None:
         mounts.append({"name": "config", "mountPath": config_file(spec)[0], "readOnly": True})
 

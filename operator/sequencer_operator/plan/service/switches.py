@@ -16,7 +16,6 @@ from sequencer_operator.plan.actions import (
     PatchObject,
     Reason,
     ServiceOrder,
-    SwitchVersion,
 )
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import SetFacts
@@ -63,7 +62,7 @@ def wanted_versions(facts: ServiceFacts) -> list[ServiceFacts]:
         return [first] if facts.set is not None or not facts.others else []
     active = serving(facts)
     if active is None:
-        # These replicas wait for a forced promotion.
+        # These replicas can still repair the state.
         is_wanted = (facts.set is not None or not facts.others) and not is_withdrawn(facts)
         return [version_facts(facts, facts.spec.version, None) or facts] if is_wanted else []
     if active.set is None:
@@ -86,13 +85,7 @@ def next_version(facts: ServiceFacts) -> ServiceFacts | None:
 def verdict_path(facts: ServiceFacts) -> str | None:
     """Return path and query of the request for the leader's verdict; None if this round needs none."""
     trial = next_version(facts)
-    if (
-        trial is None
-        or trial.set is None
-        or trial.lane.previous
-        or facts.log is None
-        or facts.log.is_switching
-    ):
+    if trial is None or trial.set is None or facts.log is None or facts.log.is_switching:
         return None
     may_lose = tuple(facts.spec.canary.may_lose) if returning(facts) is None else accepted_losses(facts)
     query = as_query(switch_terms(trial, may_lose) | canary_gates(trial))
@@ -107,9 +100,9 @@ def plan_switches(facts: ServiceFacts) -> list[Action]:
     if log is None:
         return _never_registered(facts)
     active = serving(facts)
-    if log.newest_epoch == 0 or log.is_switching or active is None or active.set is None:
+    if log.is_switching or active is None or active.set is None:
         return []
-    if switch := plan_rollback(facts) or _promotion(facts, active, log, leader):
+    if switch := plan_rollback(facts) or _promotion(facts, active):
         return switch
     return [
         *_withdrawal(facts, log, leader),
@@ -119,22 +112,11 @@ def plan_switches(facts: ServiceFacts) -> list[Action]:
     ]
 
 
-def _promotion(facts: ServiceFacts, active: ServiceFacts, log: LoggedService, leader: int) -> list[Action]:
+def _promotion(facts: ServiceFacts, active: ServiceFacts) -> list[Action]:
     canary, trial = judge_canary(facts), requested(facts)
     if canary is None or trial is None or canary.phase != "Promoting":
         return []
-    if not trial.lane.previous:
-        return [switch_order(trial, active, may_lose=tuple(facts.spec.canary.may_lose))]
-    return [
-        SwitchVersion(
-            leader=leader,
-            service=log.id,
-            version=facts.spec.version,
-            run_by=None,
-            epoch=log.newest_epoch,
-            reason=Reason.PROMOTED,
-        )
-    ]
+    return [switch_order(trial, active, may_lose=tuple(facts.spec.canary.may_lose))]
 
 
 def _rehearsal(facts: ServiceFacts, log: LoggedService, leader: int) -> list[Action]:
@@ -184,7 +166,7 @@ def _recorded_image(active: ServiceFacts, log: LoggedService, leader: int) -> li
     """Record the image of the active version if no switch has named it: that of a first version, or a correction."""
     template = service_template_hash(active)
     has_settled = bool(active.pods) and all(pod.is_ready and pod.template == template for pod in active.pods)
-    if active.cluster_version < VERSION_WITH_TRANSFERS or log.run_by is not None or not has_settled:
+    if active.cluster_version < VERSION_WITH_TRANSFERS or not has_settled:
         return []
     running, logged = image_of(active), read_image(log.image)
     if logged is not None:
@@ -207,7 +189,6 @@ def _unused_versions(facts: ServiceFacts, active: ServiceFacts, log: LoggedServi
     if not is_withdrawn(facts):
         needed.add(facts.spec.version)
     if not _has_continued(active, log):
-        needed |= {one.version for one in active.lane.previous}
         needed |= {one.continues for one in log.history if one.outcome == "converted"}
     held = {one.version: one.set for one in facts.others}
     if facts.set is not None:
@@ -218,9 +199,6 @@ def _unused_versions(facts: ServiceFacts, active: ServiceFacts, log: LoggedServi
 def _has_continued(active: ServiceFacts, log: LoggedService) -> bool:
     """Return whether all replicas of the active version answer, and new ones could do so without its predecessors."""
     wanted = max(active.spec.replicas, 1)
-    if active.lane.previous:
-        states = [None if report is None else report.state for report in active.reports]
-        return len(states) >= wanted and all(state in {"active", "returned"} for state in states)
     are_ready = sum(pod.is_ready for pod in active.pods) >= wanted and log.active_replicas >= wanted
     return are_ready and log.base_epoch >= log.epoch
 

@@ -4,7 +4,6 @@ The leader judges the reports of the replicas, for the operator as for the comma
 in Kubernetes: that all pods exist, and that they run one image.
 """
 
-from itertools import zip_longest
 from typing import Final
 from urllib.parse import urlencode
 
@@ -15,15 +14,11 @@ from sequencer_operator.plan.service.approvals import image_of
 from sequencer_operator.plan.service.images import LoggedImage, image_ids, read_image
 from sequencer_operator.plan.service.replica_advice import with_next_step
 from sequencer_operator.plan.service.stateful_set import service_template_hash
-from sequencer_operator.plan.service.versions import is_released
 from sequencer_operator.plan.service_facts import ServiceFacts
 from sequencer_operator.plan.steps import respell
 from sequencer_operator.plan.wordings import Wording
 
-ALL: Final = ("*",)
-"""Consent to every loss."""
 _WAY_BACK_ADVICE: Final = "; add `@migrates(to_version=...)`, or set spec.canary.requireWayBack to false"
-_PAST_ADVICE: Final = "; send correcting messages instead, or add that name to spec.canary.mayLose"
 
 
 def canary_gates(trial: ServiceFacts) -> JsonObject:
@@ -37,7 +32,6 @@ def canary_gates(trial: ServiceFacts) -> JsonObject:
         "min_messages": canary.min_messages,
         "min_per_type": canary.min_messages_per_type,
         "min_seconds": canary.min_seconds,
-        "max_differences": canary.max_differences,
         "max_p99_ratio": canary.max_latency_percent / 100,
         "max_starts": canary.max_starts,
         "needs_way_back": canary.require_way_back,
@@ -71,11 +65,6 @@ def verdict_on(trial: ServiceFacts) -> VerdictFacts | None:
 
 def unmet_by_pods(trial: ServiceFacts) -> list[str]:
     """Return why the pods of a version are not those that the resource asks for, as sentences without a full stop."""
-    if is_released(trial) and trial.lane.start:
-        return [
-            f"{trial.spec.image} is of a release before 0.3.0, which cannot continue this service: build the image "
-            "again with the current release"
-        ]
     template = service_template_hash(trial)
     unmet = [
         f"{pod.name}: {with_next_step(pod.trouble, pod.trouble_code)}" for pod in trial.pods if pod.trouble
@@ -101,9 +90,8 @@ def unmet_by_verdict(trial: ServiceFacts) -> list[str]:
     # A reason may quote the report of a replica, or its objection in the log.
     return [
         Wording.EXPECT_FLAG.pattern.sub(entry, respell(reason, trial.place))
-        + _WAY_BACK_ADVICE * (code == "no_way_back" if code else Wording.NO_WAY_BACK.is_in(reason))
-        + _PAST_ADVICE * (code == "would_rewrite_past")
-        for reason, code in zip_longest(verdict.unmet, verdict.codes, fillvalue="")
+        + _WAY_BACK_ADVICE * (code == "no_way_back")
+        for reason, code in zip(verdict.unmet, verdict.codes, strict=True)
     ]
 
 
@@ -111,11 +99,6 @@ def answering_image(active: ServiceFacts) -> LoggedImage | None:
     """Return the image of the code that answers; None if it is unknown."""
     log = active.log
     assert log is not None  # noqa: S101  # it names the active version
-    if log.run_by is not None:
-        copied = next((one for one in active.lane.previous if one.version == log.version), None)
-        return (
-            None if copied is None else LoggedImage(image=copied.image, entrypoints=list(copied.entrypoints))
-        )
     running, logged = image_of(active), read_image(log.image)
     if running.digest or logged is None:
         return running

@@ -8,8 +8,8 @@ use sequencer_core::{
 use sequencer_sockets::Listener;
 use sequencer_storage::Disk;
 use sequencer_wire::{
-    ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, Record, Retention, SessionOpen,
-    StoreName, TEXT_BYTES_MAX, Term, Text,
+    ClusterVersion, LogEnd, MemberRole, NodeId, Position, Record, Retention, SessionOpen, StoreName,
+    TEXT_BYTES_MAX, Term, Text,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -66,7 +66,6 @@ enum Do {
     Finalize { version: Option<u8> },
     Checkpoint {},
     ServiceDelete { id: u32 },
-    ServicePromote { id: u32, version: u32, run_by: Option<u32>, epoch: u32, at: u64 },
     ServiceRecord { id: u32, body: String, catalogue_at: Option<u64> },
     ServiceSkip { id: u32, position: u64, timer: Option<u64> },
     ServiceView { id: u32 },
@@ -109,7 +108,7 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
             }
         }
     }
-    if matches!(command.what, Do::ServicePromote { .. } | Do::ServiceRecord { .. }) {
+    if matches!(command.what, Do::ServiceRecord { .. }) {
         replica.note_builds(queries.builds().collect());
     }
     let answer = match &command.what {
@@ -147,12 +146,6 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
             replica.request(&Request::Member(MemberChange::Remove { id: NodeId(*id) }), now)
         }
         Do::ServiceDelete { id } => replica.request(&Request::DeleteService { id: *id }, now),
-        Do::ServicePromote { id, version, run_by, epoch, at } => {
-            let runner = u64::from(run_by.unwrap_or(*version));
-            let version = LogVersion { code: u64::from(*version), runner }.number();
-            let (service, at, seen) = (*id, Position(*at), *epoch);
-            replica.request(&Request::Continue { service, version, at, seen }, now)
-        }
         // Invariant: of two switches that were checked against the same catalogue, only the first enters the log.
         Do::ServiceRecord { catalogue_at: Some(checked), .. }
             if replica.core().admits() && replica.core().ledger().catalogue_position().0 != *checked =>

@@ -15,7 +15,6 @@ from itertools import pairwise
 from sequencer._problems import Problem, Step
 from sequencer._records._bodies import continues_state, is_take_over, read_promotion
 from sequencer._records._switch_records import Converted, SwitchKind, SwitchMethod, read_records
-from sequencer.admin._frame_switch._canary_reports import Reports
 from sequencer.admin._own_state import OwnState
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
@@ -58,13 +57,13 @@ class History:
     Attributes:
         epochs: The epochs that were not cancelled, oldest first.
         is_trimmed: Whether the log begins behind the registration of the service.
-        read_reports: Asks the replicas; called only if the log leaves the answer open.
+        view: The leader's view, with the reports of the replicas; None if there is none.
     """
 
     name: str
     epochs: list[_Epoch]
     is_trimmed: bool
-    read_reports: Callable[[], Reports]
+    view: ServiceView | None
 
 
 def read_history(
@@ -73,7 +72,7 @@ def read_history(
     name: str,
     service: int,
     registered_at: int,
-    read_reports: Callable[[], Reports],
+    view: ServiceView | None,
 ) -> History:
     """Read the epochs of a service from the log.
 
@@ -86,7 +85,7 @@ def read_history(
         if error.reason != "trimmed":
             raise
         epochs, is_trimmed = _read_epochs(read_log(error.position), service), True
-    return History(name, epochs, is_trimmed, read_reports)
+    return History(name, epochs, is_trimmed, view)
 
 
 # fault: rewind-is-not-checked/1
@@ -97,7 +96,7 @@ def find_rewind_harm(history: History) -> Problem | None:
             "The log was trimmed, and does not show whether the active version continues the state of the previous "
             "one."
         )
-        advice = Step("If it does, use {command}.", "service canary rollback", (history.name,))
+        advice = Step("If it does, use {command}.", "service rollback", (history.name,))
         return Problem("may_lose_state", text, {"service": history.name}, (advice,))
     if len(history.epochs) == 1:
         return None
@@ -143,15 +142,13 @@ def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: boo
     if view.switch is not None:
         # The checks below would be of another epoch than the one that the rewind ends.
         text = f"A switch to version {view.switch.version} is pending."
-        advice = step(view, "Wait for its end, or cancel it with {command}.", "cancel NAME")
+        advice = step(view, "Wait for its end, or cancel it with {command}.", "abort NAME")
         return Problem("switch_unfinished", text, {"service": view.name}, (advice,))
     if view.until is not None and not discard_state:
         # A take-over would give this epoch to replicas that stop at the rewind, so that nobody could end it.
         text = f"Version {view.version} has not ended its epoch for the switch at position {view.until} yet."
         steps = (
-            step(
-                view, "Wait for that, or cancel a switch that is still ahead with {command}.", "cancel NAME"
-            ),
+            step(view, "Wait for that, or cancel a switch that is still ahead with {command}.", "abort NAME"),
             Step(
                 "If that version does not run, {command} names the next step.", "service status", (view.name,)
             ),
@@ -184,14 +181,14 @@ def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: boo
                 view,
                 "Return to older code, and keep the state, with {command}, or stop the replicas of version "
                 f"{view.version} first.",
-                "canary rollback NAME",
+                "rollback NAME",
             )
             return Problem("may_lose_state", text, {"service": view.name}, (advice,))
     if not begun:
         return None
     last, runner = begun[-1], runner_before(begun)
     is_running = any(one.version == runner for one in read_replicas(view))
-    rollback = step(view, "To return to older code, and keep the present state", "canary rollback NAME")
+    rollback = step(view, "To return to older code, and keep the present state", "rollback NAME")
     if not _has_converted(last):
         # A base of the active version releases the log from which the previous one would compute its state.
         if view.base is None or view.base.epoch != last.epoch or (discard_state and is_running):
@@ -216,7 +213,7 @@ def find_rewind_obstacle(view: ServiceView, own: OwnState, *, discard_state: boo
             "changes since then."
         )
         steps = (
-            step(view, "Return to older code, and keep the state, with {command}.", "canary rollback NAME"),
+            step(view, "Return to older code, and keep the state, with {command}.", "rollback NAME"),
             Step("--discard-state rewinds regardless."),
         )
         return Problem("loses_state", text, {"service": view.name}, steps)
@@ -247,7 +244,7 @@ def find_promotion_obstacle(view: ServiceView, runner: int) -> Problem | None:
         advice = step(
             view,
             "Return to its code, and keep the state, with {command}.",
-            f"canary rollback NAME --to-version {runner}",
+            f"rollback NAME --to-version {runner}",
         )
         return Problem("loses_state", text, {"service": view.name}, (advice,))
     if not any(one.version == runner for one in read_replicas(view)):
@@ -276,14 +273,13 @@ def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> Problem | No
         return None
     runner = newest.version.runner
     who = f"Version {runner}" if runner else "The active version"
-    reports = Reports(history.name, []) if newest.is_continued else history.read_reports()
-    if newest.is_continued or any(
-        one.report.epoch == newest.number and one.report.continues for one in reports.found
-    ):
+    reports = [] if history.view is None else [one.report for one in read_replicas(history.view)]
+    canaries = (one.canary for one in reports if one is not None and one.canary is not None)
+    if newest.is_continued or any(one.epoch == newest.number and one.continues for one in canaries):
         text = f"{who} continues the state of the previous version, whose own replicas lack the changes since then."
         advice = Step(
             "Return to the previous code, and keep the state, with {command}, or promote a corrected version.",
-            "service canary rollback",
+            "service rollback",
             (history.name,),
         )
         return Problem("loses_state", text, {"service": history.name}, (advice,))
@@ -291,12 +287,10 @@ def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> Problem | No
         text = f"{who} has taken over from the previous version, whose own state may contradict the outputs since then."
         advice = Step("Promote a corrected version instead.")
         return Problem("may_lose_state", text, {"service": history.name}, (advice,))
-    errors = reports.errors(runner or None) + [
-        f"The address of replica {number} is unknown: restart it with --metrics, or name all with --replica-address."
-        for number in reports.unasked(runner)
-    ]
-    if errors:
-        text = f"{who} may continue the state of the previous version, and its replicas cannot be asked. {errors[0]}"
+    if history.view is None or not all(reports):
+        text = (
+            f"{who} may continue the state of the previous version, and its replicas have not all reported."
+        )
         return Problem("may_lose_state", text, {"service": history.name})
     return None
 

@@ -24,9 +24,8 @@ _INSTEAD = {
     "member remove": on_kubernetes("scale", "seq/{cluster}", "--replicas", "NUMBER"),
     "service run": on_kubernetes("describe", "pods", "--selector", "sequencer.dev/service={service}"),
     "service canary start": on_kubernetes("edit", "sms", "{service}"),
-    "service canary promote": on_kubernetes("sequencer approve", "{service}"),
-    "service canary abort": on_kubernetes("sequencer abort", "{service}"),
-    "service canary rollback": on_kubernetes("sequencer rollback", "{service}"),
+    "service promote": on_kubernetes("sequencer approve", "{service}"),
+    "service rollback": on_kubernetes("sequencer rollback", "{service}"),
 }
 """Commands that replace refused ones. The others work after the step that their refusal names."""
 
@@ -190,7 +189,9 @@ class Advice:
         command = on_kubernetes(
             f"sequencer {step.command}", *step.arguments[:at], *place, *step.arguments[at:]
         )
-        if step.command not in self.checks or (given := self._values(step)) is None:
+        # An abort is advised only while a switch is pending, which the status of the resource may not show yet.
+        is_checked = step.command in self.checks and step.command != "service abort"
+        if not is_checked or (given := self._values(step)) is None:
             return _Translation(command)
         try:
             self.checks[step.command](self.owner, given)
@@ -208,11 +209,10 @@ class Advice:
             return _Translation(self._here(on_kubernetes("edit", "sms", str(service))))
         if step.command == "service run":
             return _Translation(command, purpose="Find out why its pods do not answer")
-        if "--may-lose" not in step.arguments:
-            return _Translation(command)
-        if step.command == "service canary rollback":
-            return _Translation(self._here(_INSTEAD[step.command], "--may-lose", service=service))
-        return _Translation(command, first="list status.canary.lost in spec.canary.mayLose")
+        consents = [word for pair in pairwise(step.arguments) if pair[0] == "--accept" for word in pair]
+        if consents and step.command != "service rollback":
+            return _Translation(command, first="list status.canary.lost in spec.canary.mayLose")
+        return _Translation(self._here(_INSTEAD[step.command], *consents, service=service))
 
     def _values(self, step: Step) -> dict[str, Any] | None:
         """Return the values that the checks need; None if the advice does not say which service it means."""

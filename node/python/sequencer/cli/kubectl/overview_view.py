@@ -95,7 +95,7 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
                 (
                     one.name,
                     _phase(one.phase, paused=one.paused),
-                    _version(one),
+                    str(one.version),
                     one.ready,
                     one.verdict,
                     _canary(one),
@@ -161,10 +161,6 @@ def _attention(found: Overview) -> Iterator[RenderableType]:
 
 def _phase(phase: str, *, paused: bool) -> str:
     return f"{phase}, paused" if paused and phase != "Paused" else phase
-
-
-def _version(service: ServicePart) -> str:
-    return str(service.version) if service.run_by is None else f"{service.version}, run by {service.run_by}"
 
 
 def _canary(service: ServicePart) -> str:

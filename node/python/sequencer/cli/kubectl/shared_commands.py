@@ -70,15 +70,14 @@ CHECKS: dict[str, Callable[[Ownership, Values], None]] = {
     "reader delete": lambda owner, given: owner.check_reader_deletion(owner.reader(given["name"])),
     "service run": lambda owner, given: owner.check_replica(_service(owner, given)),
     "service canary start": lambda owner, given: owner.check_replica(_service(owner, given)),
-    "service canary promote": lambda owner, given: owner.check_switch(_service(owner, given), "approve"),
-    "service canary abort": lambda owner, given: owner.check_switch(_service(owner, given), "abort"),
-    "service canary rollback": lambda owner, given: owner.check_switch(_service(owner, given), "rollback"),
-    "service force-promote": lambda owner, given: owner.check_forced_promotion(
+    "service promote": lambda owner, given: owner.check_switch(_service(owner, given), "approve"),
+    "service abort": lambda owner, given: owner.check_abort(_service(owner, given)),
+    "service rollback": lambda owner, given: owner.check_switch(_service(owner, given), "rollback"),
+    "service force-promote": lambda owner, given: owner.check_version(
         _service(owner, given), given["version"]
     ),
-    "service repair": lambda owner, given: owner.check_repair(_service(owner, given), given.get("version")),
+    "service repair": lambda owner, given: owner.check_version(_service(owner, given), given.get("version")),
     "service rewind": lambda owner, given: owner.check_rewind(_service(owner, given)),
-    "service cancel": lambda owner, given: owner.check_cancellation(_service(owner, given)),
     "service delete": lambda owner, given: owner.check_deletion(_service(owner, given)),
 }
 """Commands that change something that the operator may own, each with the check that refuses it then."""

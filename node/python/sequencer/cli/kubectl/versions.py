@@ -8,6 +8,7 @@ import typer
 from sequencer import kubernetes
 from sequencer.cli.kubectl.options import KubectlOptions, WaitOption
 from sequencer.cli.output import as_advice, make_table, print_table, print_text
+from sequencer.cli.service.options import AcceptOption
 from sequencer.kubernetes import Kubectl, Service
 from sequencer.kubernetes._calls import kubectl_step
 from sequencer.kubernetes._freshness import read_operator_absence, why_old
@@ -86,19 +87,7 @@ def rollback(
     name: NameArgument,
     *,
     place: KubectlOptions,
-    may_lose: Annotated[
-        bool,
-        typer.Option("--may-lose", help="Accept that the previous version drops data that it does not know."),
-    ] = False,
-    unchecked_to: Annotated[
-        int | None,
-        typer.Option(
-            "--unchecked-to",
-            metavar="VERSION",
-            help="For replicas of release 0.2.0, which cannot check a rollback: return to this version all the same.",
-            min=1,
-        ),
-    ] = None,
+    accept: AcceptOption = None,
     wait: WaitOption = ROLLBACK_WAIT_S,
 ) -> None:
     """Return to the version that answered before, which continues the state, also after a halt.
@@ -108,11 +97,11 @@ def rollback(
     Example: kubectl sequencer rollback risk
     """
     kubectl = place.kubectl()
-    found = kubernetes.roll_back(kubectl, name, may_lose=may_lose, unchecked_to=unchecked_to, wait_s=wait)
+    found = kubernetes.roll_back(kubectl, name, accept=accept or (), wait_s=wait)
     step = kubectl_step(kubectl, "{command} shows its result.", f"kubectl sequencer canary {name}")
     print_text(_answering(found) if wait else f"The rollback is requested. {as_advice(step)}")
     active = found.status.active
-    if wait and active is not None and active.run_by is None and found.spec.version != active.version:
+    if wait and active is not None and found.spec.version != active.version:
         print_text(
             f"The resource still names version {found.spec.version}, which stays withdrawn. Revert its manifest, or "
             "deploy corrected code as a higher version."
@@ -123,8 +112,7 @@ def _answering(service: Service) -> str:
     """Return which version answers, as a sentence."""
     if (active := service.status.active) is None:
         return f"{service.name}: no version answers."
-    runner = f", run by the replicas of version {active.run_by}" if active.run_by else ""
-    return f"{service.name}: version {active.version} answers{runner}, in epoch {active.epoch}."
+    return f"{service.name}: version {active.version} answers, in epoch {active.epoch}."
 
 
 def _show(kubectl: Kubectl, service: Service) -> None:

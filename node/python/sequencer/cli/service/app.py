@@ -2,7 +2,7 @@
 
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands, RunByDefault
-from sequencer.cli.service import canary, change, expect, history, repair, run, status
+from sequencer.cli.service import canary, change, expect, history, repair, run, status, switch
 
 _RUN = "run"
 _START_HELP = """Run one replica of a new version beside the active one.
@@ -25,13 +25,15 @@ app.command(_RUN, epilog=EPILOG)(run.run)
 app.command(epilog=EPILOG)(status.status)
 app.command(epilog=EPILOG)(history.history)
 app.command(epilog=EPILOG)(change.snapshot)
+app.command(epilog=EPILOG)(switch.promote)
+app.command(epilog=EPILOG)(switch.rollback)
+app.command(epilog=EPILOG)(switch.abort)
 app.command(epilog=EPILOG)(change.skip)
 app.command(epilog=EPILOG)(repair.repair)
 app.command(epilog=EPILOG)(change.resume)
 app.command(epilog=EPILOG)(change.force_promote)
 app.command(epilog=EPILOG)(change.rewind)
 app.command(epilog=EPILOG)(change.take_over)
-app.command(epilog=EPILOG)(change.cancel)
 app.command(epilog=EPILOG)(expect.expect)
 app.command(epilog=EPILOG)(change.delete)
 canary.app.command("start", help=_START_HELP, epilog=EPILOG)(run.start)

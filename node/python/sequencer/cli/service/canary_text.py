@@ -31,7 +31,7 @@ def print_findings(name: str, found: CanaryStatus) -> None:
         print_text("")
         print_table(make_table(_COUNTS, counts, right=_COUNTS[2:]))
     print_text("")
-    for line in () if found.verdict is None else describe_switch(found.verdict):
+    for line in describe_switch(found.verdict):
         print_text(line)
 
 

@@ -1,4 +1,4 @@
-"""`sequencer service force-promote|rewind|cancel|take-over|skip|resume|snapshot|delete`: changes of a service."""
+"""`sequencer service force-promote|rewind|take-over|skip|resume|snapshot|delete`: changes of a service."""
 
 import contextlib
 from functools import partial
@@ -8,12 +8,10 @@ import typer
 
 from sequencer.cli.output import Output, RefusableOption, print_json, print_text
 from sequencer.cli.service.options import (
+    AcceptOption,
     AtOption,
-    LoseOption,
     NameArgument,
-    ReplicaOptions,
     ServiceOptions,
-    UnseenOption,
     WaitOption,
 )
 from sequencer.cli.service.progress import describe_end, printing_progress, switch_as_json
@@ -49,23 +47,19 @@ def force_promote(
     at: AtOption = 0,
     wait: WaitOption = 30.0,
     discard_state: DiscardOption = False,
-    may_lose: LoseOption = False,
-    allow_unseen: UnseenOption = False,
-    accept: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--accept", metavar="NAME", help="Accept new rules for the past epochs that a refusal names."
-        ),
-    ] = None,
-    options: ReplicaOptions,
+    allow_unseen: Annotated[
+        bool, typer.Option("--allow-unseen", help="Accept that some replicas send no report.")
+    ] = False,
+    accept: AcceptOption = None,
+    options: ServiceOptions,
     output: RefusableOption = Output.TEXT,
 ) -> None:
-    """Promote a version without the checks of `canary promote`: it answers all messages from one position on.
+    """Promote a version without the checks of `promote`: it answers all messages from one position on.
 
     Start the replicas of the version first. Those of `canary start` get the present state, if they can convert it.
-    Others answer with the state that they have computed, as the active version does after a divergence. The previous
-    version then answers all messages before that position; if it cannot, run `take-over` afterwards. A lower version is
-    refused if a higher one has continued the state, or has taken over.
+    Others answer with the state that they have computed. The previous version then answers all messages before that
+    position; if it cannot, run `take-over` afterwards. A lower version is refused if a higher one has continued
+    the state, or has taken over.
 
     Example: sequencer service force-promote ledger --version 2
     """
@@ -75,7 +69,6 @@ def force_promote(
             run_by=run_by,
             at=at,
             discard_state=discard_state,
-            may_lose=may_lose,
             allow_unseen=allow_unseen,
             accept=accept or (),
             wait_s=wait,
@@ -89,43 +82,18 @@ def rewind(
     at: AtOption = 0,
     wait: WaitOption = 30.0,
     discard_state: DiscardOption = False,
-    options: ReplicaOptions,
+    options: ServiceOptions,
     output: RefusableOption = Output.TEXT,
 ) -> None:
     """Return to the replicas of the previous version, and to their own state, from one position of the log on.
 
     The command is refused if the active version has continued their state, or has taken over from them, and has run
-    since. To keep the present state and return only to the previous code, use `canary rollback`.
+    since. To keep the present state and return only to the previous code, use `rollback`.
 
     Example: sequencer service rewind ledger
     """
     with printing_progress(output, switch_as_json, partial(_describe_switch, name)) as on_progress:
         options.service(name).rewind(at=at, discard_state=discard_state, wait_s=wait, on_progress=on_progress)
-
-
-def cancel(
-    *,
-    name: NameArgument,
-    epoch: Annotated[
-        int | None,
-        typer.Option(
-            "--epoch",
-            metavar="NUMBER",
-            help="Epoch of the switch, as it was printed; default: the switch that is pending.",
-            min=1,
-            max=2**32 - 1,
-        ),
-    ] = None,
-    options: ServiceOptions,
-    output: RefusableOption = Output.TEXT,
-) -> None:
-    """Cancel a promotion, rollback or rewind that has not taken effect yet. The active version goes on.
-
-    Example: sequencer service cancel ledger
-    """
-    done = options.service(name).cancel(epoch)
-    what = f"pending switch of {name}" if epoch is None else f"switch of {name} to epoch {epoch}"
-    _print(done, f"The {what} is cancelled.", output)
 
 
 def take_over(

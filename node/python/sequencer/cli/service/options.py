@@ -1,15 +1,12 @@
 """Options and arguments that several commands for services share."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from sequencer._problems import Step
-from sequencer.admin import Admin
-from sequencer.admin._selection import split_addresses
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.option_groups import without_variable
 
 if TYPE_CHECKING:
     from sequencer.admin import Service
@@ -45,23 +42,10 @@ WaitOption = Annotated[
         min=0,
     ),
 ]
-UnseenOption = Annotated[
-    bool, typer.Option("--allow-unseen", help="Accept that some replicas send no report.")
-]
-LoseOption = Annotated[
-    bool,
-    typer.Option(
-        "--may-lose", help="Accept that the next version drops attributes, timers or types of messages."
-    ),
-]
-ConflictOption = Annotated[
+AcceptOption = Annotated[
     list[str] | None,
     typer.Option(
-        "--accept",
-        "--accept-conflict",
-        metavar="NAME",
-        help="Accept what a refusal names: a conflict between programs, or new rules for past epochs. Repeatable.",
-        show_default=False,
+        "--accept", metavar="NAME", help="Accept a loss that a refusal names. Repeatable.", show_default=False
     ),
 ]
 PreviousOption = Annotated[
@@ -93,34 +77,6 @@ class ServiceOptions(ConnectionOptions):
         has_id = "--service-id" in step.arguments or step.command == "service status"
         number = "" if self.service_id is None or has_id else f" --service-id {self.service_id}"
         return number + self.flags()
-
-
-@dataclass(frozen=True)
-class ReplicaOptions(ServiceOptions):
-    """`ServiceOptions` for commands that read the reports of replicas."""
-
-    replica_address: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--replica-address",
-            metavar="ADDRESS",
-            help="Metrics address of a replica, as host:port; repeat it or use commas to name all of them. Used only "
-            "if the leader has no reports, as in a cluster below version 3.",
-            envvar="SEQUENCER_REPLICA_ADDRESSES",
-            callback=without_variable,
-            rich_help_panel="Connection",
-        ),
-    ] = None
-
-    def admin(self, *, changes: bool = False) -> Admin:
-        """Return the administration of the selected cluster, which also knows where the replicas are."""
-        found = super().admin(changes=changes).connection
-        addresses = split_addresses(self.replica_address or []) or found.replica_addresses
-        # Replicas that were started with the same flags keep their state in the local directory.
-        directory = (
-            self.local_directory() if self.connect or self.node or self.selection.profile else found.directory
-        )
-        return Admin(replace(found, replica_addresses=addresses, directory=directory))
 
 
 def name_of(name: str | None, service_id: int | None) -> str:

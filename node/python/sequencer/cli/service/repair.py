@@ -8,7 +8,7 @@ import msgspec
 import typer
 
 from sequencer.cli.output import Output, RefusableOption, print_text
-from sequencer.cli.service.options import NameArgument, ServiceOptions, WaitOption
+from sequencer.cli.service.options import AcceptOption, NameArgument, ServiceOptions, WaitOption
 from sequencer.cli.service.progress import printing_progress, switch_as_json
 
 if TYPE_CHECKING:
@@ -39,10 +39,7 @@ def repair(
             max=2**31 - 1,
         ),
     ] = None,
-    accept: Annotated[
-        list[str] | None,
-        typer.Option("--accept", metavar="NAME", help="Accept a loss that the refusal names. Repeatable."),
-    ] = None,
+    accept: AcceptOption = None,
     wait: WaitOption = 30.0,
     options: ServiceOptions,
     output: RefusableOption = Output.TEXT,

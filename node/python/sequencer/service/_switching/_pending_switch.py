@@ -138,7 +138,7 @@ class Converter:
             pending.fetch = None
         lost = [name for name in pending.continued.lost if name not in record.may_lose]
         if lost and "*" not in record.may_lose:
-            return f"the conversion would drop {', '.join(lost)}, to which nobody has consented (--may-lose)"
+            return f"the conversion would drop {', '.join(lost)}, to which nobody has consented"
         return ""
 
     def obstacle(self, pending: Pending) -> str:

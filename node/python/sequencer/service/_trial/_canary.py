@@ -75,7 +75,6 @@ class ReplicaCanary:
     Attributes:
         clock: Clock of the replica.
         report: Newest report; None before the first one.
-        reported_at: Time of that report, in seconds since 1970.
     """
 
     def __init__(
@@ -128,7 +127,6 @@ class ReplicaCanary:
         self._written: object = None
         self._logged = len(self.trial.differences)
         self.report: CanaryReport | None = None
-        self.reported_at = 0.0
         self.way_back = WayBackChecks(settings, own, previous, host.environment)
         self.outside = OutsideGates(outside, host.environment)
         self.restart()
@@ -330,12 +328,10 @@ class ReplicaCanary:
     def write(self, now_s: float) -> CanaryReport:
         """Make a report, and have it written in the background."""
         report = self.report = self._make(now_s)
-        self.reported_at = self.clock.time()
         write = partial(
             write_report,
             self._settings.state,
             msgspec.json.encode(report),
-            made_at=self.reported_at,
             has_state=self._may_have_state and not self._host.is_standby,
         )
         self._host.snapshots.chores.rewrite("report", write)

@@ -1,11 +1,9 @@
 """Tries a rollback on the current state when somebody asks, in a copy of the process: the replica keeps answering.
 
-The command line asks with a file in the state directory, and the operator over HTTP. The trial is then repeated for a
-while, so that a caller who polls finds a recent one, however long it takes. In an environment without forks, the
-trial runs in this process, on a copy of the kernel.
+The trial is repeated for a while, so that a caller who polls finds a recent one, however long it takes. In an
+environment without forks, the trial runs in this process, on a copy of the kernel.
 """
 
-import contextlib
 import logging
 import math
 import traceback
@@ -16,10 +14,8 @@ import msgspec
 
 from sequencer._problems import Step
 from sequencer._records._bodies import SchemaOwner
-from sequencer._system import _paths
 from sequencer._text._quotes import quoted
 from sequencer.canary import WayBack
-from sequencer.canary.report_file import WAY_BACK_REQUEST
 from sequencer.canary.way_back import Findings, try_messages, try_state
 from sequencer.environment import Environment
 from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
@@ -32,7 +28,6 @@ _WANTED_S: Final = 30.0
 """Time after a request during which the trial is repeated."""
 _PAUSE_S: Final = 2.0
 _ANY_VERSION: Final = 2**16
-_LOOK_EVERY_S: Final = 0.1
 
 
 class WayBackChecks:
@@ -60,11 +55,11 @@ class WayBackChecks:
         self._copies = ProcessCopies()
         self._running: WayBack | None = None
         self._is_asked = False
-        self._wanted_s = self._next_s = self._look_s = -math.inf
+        self._wanted_s = self._next_s = -math.inf
         self.newest: WayBack | None = None
 
     def ask(self) -> None:
-        """Request a trial; any thread may call this."""
+        """Request a trial."""
         self._is_asked = True
 
     def turn(
@@ -76,9 +71,6 @@ class WayBackChecks:
             schemas: Schemas that the log registers.
             is_active: Whether this version answers, and the kernel has caught up with the log.
         """
-        if now_s >= self._look_s:
-            self._look_s = now_s + _LOOK_EVERY_S
-            self._take_request()
         if self._is_asked:
             self._is_asked, self._wanted_s, self._next_s = False, now_s + _WANTED_S, -math.inf
         if self._running is not None:
@@ -94,14 +86,6 @@ class WayBackChecks:
     def close(self) -> None:
         """Wait for a trial that is still running."""
         self._copies.wait()
-
-    def _take_request(self) -> None:
-        path = self._settings.state / WAY_BACK_REQUEST
-        with contextlib.suppress(OSError):
-            # Even a deletion that finds nothing locks the directory, and so waits for whoever replaces a file in it.
-            if _paths.exists(path):
-                path.unlink()
-                self.ask()
 
     def _begin(self, kernel: Kernel, schemas: Mapping[int, SchemaOwner]) -> WayBack | None:
         """Begin a trial; return None unless it continues in a copy of the process."""
