@@ -73,7 +73,10 @@ def test_each_command_has_an_example_of_itself_that_parses():
 
 @pytest.mark.parametrize("kind", ["Machine", "Gateway", "Reader", "Http"])
 def test_the_command_in_the_pod_of_a_program_parses(kind):
-    words = [re.sub(r"\$\(\w+\)", "1", one) for one in arguments(facts_of(OLD | {"kind": kind}))]
+    words = [
+        re.sub(r"\$\(\w+\)", "1", one)
+        for one in arguments(facts_of(OLD | {"kind": kind}, election_timeout_ms=300))
+    ]
     assert not fault(shlex.join(words), is_whole=True)
 
 

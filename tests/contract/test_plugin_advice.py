@@ -223,8 +223,10 @@ def test_doctor_spells_the_remedies_of_a_service_from_their_steps():
 
 @pytest.mark.parametrize("path", sorted(CHECKS.keys() - {"gateway run"}))
 def test_a_refused_command_is_never_advised_without_the_step_before_it(path):
-    # A repair is refused only for another version than the active one.
-    words = f"sequencer {path} risk --version {9 if path == 'service repair' else 1}"
+    # These two are refused only for another version than the active one.
+    words = (
+        f"sequencer {path} risk --version {9 if path in ('service repair', 'service force-promote') else 1}"
+    )
     for said in (f"Run `{words}`", f"Then: {words}"):
         if "`" in said or path.startswith("service "):
             adapted = on_kubernetes(said)
@@ -237,7 +239,7 @@ def test_the_plugin_accepts_the_commands_that_it_advises():
     said = (
         "finalize",
         "member promote 4",
-        *(f"service canary {one} risk" for one in ("promote", "rollback")),
+        *(f"service {one} risk" for one in ("promote", "rollback")),
     )
     shown = [
         *map(as_sentences, advice().by_code().values()),

@@ -492,7 +492,7 @@ def test_an_abort_cancels_a_rollback_and_does_not_withdraw_its_target(desk):
 def test_a_consent_covers_only_the_loss_that_it_names(desk):
     promoted(desk, HoldingTill)
     desk.deposit(9)
-    assert refusal(desk, "rollback till --accept '*'").facts == {"path": "accept"}
+    assert refusal(desk, "rollback till --accept '*'", ExitCode.CONFIG).facts == {"path": "accept"}
     said = desk.refused("rollback till --accept Till.cents --accept withdrawn")
     assert "--accept Till.held" in said
     assert desk.service.status().version == 2

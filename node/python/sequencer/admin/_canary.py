@@ -186,7 +186,8 @@ class Canary:
         elif is_cancelled:
             self._log.send(FrameKind.CANCEL, epoch=view.newest_epoch)
         version = self._version or pending or self._routes.verdict(Terms(), _DEFAULT_GATES).version
-        if is_cancelled and version <= runner_of(view):
+        is_repair = view.switch is not None and view.switch.kind is SwitchKind.REPAIR
+        if is_cancelled and (is_repair or version <= runner_of(view)):
             return 0
         if self._version is None and version in (0, view.version, view.run_by):
             text = f"No switch of {name} is pending, and no new version runs."

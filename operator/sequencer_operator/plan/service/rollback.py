@@ -262,5 +262,5 @@ def _judge_standby(older: ServiceFacts, log: LoggedService) -> _RollbackCheck:
 
 def _loss(facts: ServiceFacts, target: int, lost: list[str]) -> str:
     purpose = "Accept this with {command}, or deploy corrected code as a higher spec.version."
-    step = service_step(facts, purpose, "rollback", tuple(word for one in lost for word in ("--accept", one)))
+    step = service_step(facts, purpose, "rollback", (*(word for one in lost for word in ("--accept", one)),))
     return f"Version {target} would lose {', '.join(lost)}. {step}"

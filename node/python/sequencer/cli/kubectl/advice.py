@@ -25,6 +25,7 @@ _INSTEAD = {
     "service run": on_kubernetes("describe", "pods", "--selector", "sequencer.dev/service={service}"),
     "service canary start": on_kubernetes("edit", "sms", "{service}"),
     "service promote": on_kubernetes("sequencer approve", "{service}"),
+    "service abort": on_kubernetes("sequencer abort", "{service}"),
     "service rollback": on_kubernetes("sequencer rollback", "{service}"),
 }
 """Commands that replace refused ones. The others work after the step that their refusal names."""
@@ -189,9 +190,7 @@ class Advice:
         command = on_kubernetes(
             f"sequencer {step.command}", *step.arguments[:at], *place, *step.arguments[at:]
         )
-        # An abort is advised only while a switch is pending, which the status of the resource may not show yet.
-        is_checked = step.command in self.checks and step.command != "service abort"
-        if not is_checked or (given := self._values(step)) is None:
+        if step.command not in self.checks or (given := self._values(step)) is None:
             return _Translation(command)
         try:
             self.checks[step.command](self.owner, given)
