@@ -44,7 +44,7 @@ STEPS: Final[tuple[Step, ...]] = (
         "canary promote accounts --min-messages 1 --min-seconds 0\npython",
     ),
     *(
-        Step(f"`service {verb}`", "guides/canary.md", f"service canary {verb}", f"service {verb}")
+        Step(f"`service {verb}`", "guides/*.md", f"service canary {verb}", f"service {verb}")
         for verb in ("promote", "rollback")
     ),
 )

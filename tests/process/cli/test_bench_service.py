@@ -25,7 +25,7 @@ from support.processes.needs import need
     ("option", "service", "replicas"),
     [
         ("--echo=native", "echo-native", 2),
-        ("--service=echo-python", "echo-python", 1),
+        ("--echo=python", "echo-python", 1),
         ("--echo=python --chain=3 --tls", "echo-python", 1),
     ],
 )

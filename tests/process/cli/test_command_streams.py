@@ -67,7 +67,13 @@ def run(
 
 @pytest.mark.parametrize(
     "arguments",
-    [["--help"], ["log", "dump"], ["log", "dump", "-o", "json"], ["log", "verify"], ["trace", "72", "--log"]],
+    [
+        ["--help"],
+        ["log", "dump", "--log"],
+        ["log", "dump", "-o", "json", "--log"],
+        ["log", "verify"],
+        ["trace", "72", "--log"],
+    ],
     ids=" ".join,
 )
 def test_a_reader_may_leave(arguments: list[str], log: Path, unread: int) -> None:

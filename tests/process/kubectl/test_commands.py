@@ -73,9 +73,9 @@ def test_a_transfer_that_cannot_work_is_not_tried(stage: PluginStage) -> None:
     for number in (1, 2, 3):
         stage.kube.remove("pods", f"main-{number}-0")
     stage.add_secret("main-credentials", {"services": "s" * 32, "admin-token": "t" * 32})
-    expect(stage.refusal("transfer"), numbers=True)
+    expect(stage.refusal("leader", "transfer"), numbers=True)
     stage.set("sequencerclusters", "main", status={"members": [member(1)]})
-    expect(stage.refusal("transfer"), numbers=True)
+    expect(stage.refusal("leader", "transfer"), numbers=True)
     assert not any(call[0] == "exec" for call in stage.calls())
 
 

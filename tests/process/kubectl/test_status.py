@@ -61,7 +61,7 @@ def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
     lines = expect_screen(stage)
     cells = [line.split() for line in lines]
     assert ["2", "kube-2", "Follower", "healthy"] in cells
-    assert any(row[:2] == ["risk", "Ready"] and row[-3:] == ["3", "2/2", "ok"] for row in cells)
+    assert any(row[:2] == ["risk", "Ready"] and row[-2:] == ["2/2", "ok"] for row in cells)
     assert ["websocket", "Ready", "2/2", "websocket-1"] in cells
     assert ["report", "Ready", "2/2", "report-1", "ok"] in cells
     stage.set("statemachineservices", "websocket", status={"activeGateway": "websocket-0"})

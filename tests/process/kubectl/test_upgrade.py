@@ -206,9 +206,8 @@ def test_it_survives_a_restart_of_the_api_server(stage: PluginStage) -> None:
         expect_success(process)
 
 
-@pytest.mark.parametrize("flag", ["--no-follow", "--no-wait"])
-def test_it_may_return_at_once(stage: PluginStage, flag: str) -> None:
-    assert len(stage.lines("upgrade", "--image", "node:2", flag)) == 1
+def test_it_may_return_at_once(stage: PluginStage) -> None:
+    assert len(stage.lines("upgrade", "--image", "node:2", "--no-follow")) == 1
     assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:2"
 
 

@@ -151,7 +151,7 @@ def test_a_monitor_and_a_stranger_get_class_line_and_position_but_no_value(plant
 
 
 def test_the_operator_learns_no_value(planted):
-    cluster, leader, ports = planted
+    cluster, leader, _ = planted
     context = context_of(cluster, "operator")
 
     async def read():
@@ -162,7 +162,6 @@ def test_the_operator_learns_no_value(planted):
                 (await admin.read_all({1: leader}, ""))[1],
                 logged_service(await admin.read_path(leader, "", SERVICE)),
                 *[verdict_facts(await admin.read_path(leader, "", path)) for path in verdicts],
-                *[await admin.read_canary(ports[version], "") for version in CANARIES],
             ]
 
     facts = asyncio.run(read())

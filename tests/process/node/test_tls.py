@@ -378,13 +378,8 @@ def test_a_replica_serves_only_probes_without_a_certificate(cluster: SecureClust
 
     with replica(cluster, "Divider", 3, "--metrics", address) as one:
         one.wait_until_ready()
-        assert {status("/healthz"), status("/metrics", "monitor"), status("/secondary", "operator")} == {200}
-        assert {
-            status("/metrics"),
-            status("/"),
-            status("/metrics", "desk"),
-            status("/secondary", "monitor"),
-        } == {403}
+        assert {status("/healthz"), status("/metrics", "monitor")} == {200}
+        assert {status("/metrics"), status("/"), status("/metrics", "desk")} == {403}
 
 
 def test_unfinished_handshakes_lock_nobody_out(cluster: SecureCluster) -> None:

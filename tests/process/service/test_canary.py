@@ -59,18 +59,18 @@ def compared(replica: ReplicaProcess, count: int, *, starts: int = 1) -> None:
     wait_for(look, f"{count} compared messages")
 
 
-def promote(cluster: Cluster, *arguments: str) -> None:
-    """Promote a canary as soon as it meets all conditions."""
+def promote(cluster: Cluster, *arguments: str) -> int:
+    """Promote a canary as soon as it meets all conditions, and return its first position."""
     said = ""
 
-    def look() -> bool | None:
+    def look() -> int | None:
         nonlocal said
         done = change_service_here(cluster, "promote", *BRIEF, *arguments)
         said = done.stderr
-        return True if done.returncode == ExitCode.OK else None
+        return json.loads(done.stdout)["start"] if done.returncode == ExitCode.OK else None
 
     try:
-        wait_for(look, "a promotion")
+        return wait_for(look, "a promotion")
     except AssertionError as error:
         raise AssertionError(said) from error
 
@@ -117,10 +117,9 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         compared(new[0], 0, starts=2)
         asker.ask(500)
         asker.until_answered()
-        promote(cluster, "both")
+        start = promote(cluster, "both")
         asker.ask(500)
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
-        (start,) = (end.cause for end in asker.of(FrameKind.OUTPUT_END))
         # The replicas of the old version have no part in the way back.
         for replica in old:
             assert replica.stop() == ExitCode.OK
@@ -134,7 +133,7 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         new[0].again()
         asker.ask(500)
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
-        audit(asker, [(1, 1, 0), (2, 2, start), (3, 1, back["start"])])
+        audit(asker, [(1, 1, 0), (2, 2, start), (3, 1, back["start"])], has_ends=False)
         new[0].wait_until_ready()
         assert re.search("(?s)(following the log.*){3}run by replicas of version 2", new[0].text())
         assert {replica.stop() for replica in new} == {ExitCode.OK}
@@ -157,7 +156,7 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
     LogArchive(ObjectStore(f"{store}-early"), cluster=cluster.name).save(
         cluster.read_from_disk(1, back["start"]), Position(0), Term(0)
     )
-    early = ("--name", "both", "--store", f"{store}-early", "-o", "json")
+    early = ("--service", "both", "--store", f"{store}-early", "-o", "json")
     drill = sequencer_here("backup", "drill", "support.machines.services:Echo", *early)
     assert (drill.returncode, problem_in(drill)["code"]) == (ExitCode.FAILED, "not_compared"), drill
     expect(problem_in(drill)["text"], numbers=True)

@@ -26,6 +26,7 @@ pytestmark = pytest.mark.essential
 
 FAR = 1 << 40
 """A position beyond the end of every test's log."""
+FORCE = ("force-promote", "--allow-unseen")
 BASES = {1: 0, 2: NEXT_BASE}
 
 
@@ -56,11 +57,12 @@ def under_load(cluster: Cluster, asker: Asker, *arguments: str) -> dict[str, Any
     return dict(json.loads(printed))
 
 
-def audit(asker: Asker, switches: list[tuple[int, int, int]]) -> None:
+def audit(asker: Asker, switches: list[tuple[int, int, int]], *, has_ends: bool = True) -> None:
     """Check that every message has one reply, in order, from the active version at its position.
 
     Args:
         switches: Epoch, version and start position of each, in order.
+        has_ends: False for switches by a record, whose epochs end without a frame.
     """
     starts = [start for _, _, start in switches] + [FAR]
     expected, found, numbers = [], [], []
@@ -76,7 +78,7 @@ def audit(asker: Asker, switches: list[tuple[int, int, int]]) -> None:
     # The end of each epoch contains the start of the next one, and the outputs of an epoch are numbered from 1 to its
     # end.
     assert [(end.epoch, end.cause) for end in ends] == [
-        (epoch, start) for (epoch, _, _), start in zip(switches, starts[1:-1], strict=False)
+        (epoch, start) for (epoch, _, _), start in zip(switches, starts[1:-1], strict=False) if has_ends
     ]
     numbers += [(end.epoch, end.source_sequence, end.at) for end in ends]
     assert sorted(numbers) == sorted(numbers, key=lambda it: it[2])
@@ -109,7 +111,7 @@ def test_versions_follow_each_other_under_load_while_replicas_of_both_are_killed
         for replica in second:
             replica.wait_until_ready()
 
-        promoted = under_load(cluster, asker, "promote", "both", "--version", "2", "--wait", "0")
+        promoted = under_load(cluster, asker, *FORCE, "both", "--version", "2", "--wait", "0")
         assert (promoted["outcome"], promoted["epoch"], promoted["end"]) == ("admitted", 2, None)
         first[0].kill()
         second[0].kill()
@@ -118,7 +120,7 @@ def test_versions_follow_each_other_under_load_while_replicas_of_both_are_killed
         second[0].again()
         asker.until(lambda: bool(asker.of(FrameKind.OUTPUT_END)), "the end of epoch 1")
 
-        back = under_load(cluster, asker, "rollback", "both")
+        back = under_load(cluster, asker, "rewind", "--discard-state", "both")
         assert back["epoch"] == 3
         first[1].kill()
         second[1].kill()
@@ -127,22 +129,11 @@ def test_versions_follow_each_other_under_load_while_replicas_of_both_are_killed
         second[1].again()
 
         # A promotion far ahead is cancelled, and has no effect.
-        far = change(
-            cluster,
-            "force-promote",
-            "--allow-unseen",
-            "both",
-            "--version",
-            "2",
-            "--at",
-            str(FAR),
-            "--wait",
-            "0",
-        )
+        far = change(cluster, *FORCE, "both", "--version", "2", "--at", str(FAR), "--wait", "0")
         assert (far["epoch"], far["start"]) == (4, FAR)
         asker.ask(500)
         assert change(cluster, "abort", "both")["version"] == 2
-        again = under_load(cluster, asker, "promote", "both", "--version", "2")
+        again = under_load(cluster, asker, *FORCE, "both", "--version", "2")
         assert again["epoch"] == 5
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
         audit(
@@ -183,7 +174,7 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
             replica.kill()
         # Only the first version may reply to these messages, and its replicas are dead.
         asker.ask(500)
-        unanswered = change_service_here(cluster, "promote", "late", "--version", "2", "--wait", "1")
+        unanswered = change_service_here(cluster, *FORCE, "late", "--version", "2", "--wait", "1")
         assert unanswered.returncode == ExitCode.UNAVAILABLE
         problem = problem_in(unanswered)
         assert (problem["code"], commands_of(problem)) == ("change_unconfirmed", ["service take-over late"])
@@ -196,7 +187,7 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
         assert len(asker.answers) == 2001
         assert asker.of(FrameKind.OUTPUT_END) == []
         second[0].kill()
-        pending = change_service_here(cluster, "promote", "late", "--version", "1", "--wait", "0")
+        pending = change_service_here(cluster, *FORCE, "late", "--version", "1", "--wait", "0")
         assert pending.returncode == ExitCode.UNAVAILABLE
         expect(problem_in(pending)["text"])
         for replica in first:

@@ -106,6 +106,7 @@ class Nodes:
                 application[NUMBER] = number
                 application.router.add_get("/v1/status", self._status)
                 application.router.add_get("/v1/services/9", self._view)
+                application.router.add_get("/v1/services/{other}", self._other_view)
                 application.router.add_post("/v1/lease", self._lease)
                 application.router.add_post("/v1/leader/transfer", self._transfer)
                 application.router.add_get("/v1/services/9/verdict", self._verdict)
@@ -145,6 +146,12 @@ class Nodes:
         view = {"connected": active, "reports": [], "history": self.history}
         view |= {"base": {"epoch": self.service["epoch"]}} | self.service | (self.view or {})
         return web.json_response(view, status=404 if self.view is None else 200)
+
+    async def _other_view(self, request: web.Request) -> web.Response:
+        (service,) = (one for one in OTHERS if str(one["id"]) == request.match_info["other"])
+        return web.json_response(
+            {"connected": [], "reports": [], "history": [], "base": {"epoch": 1}} | service
+        )
 
     async def _verdict(self, request: web.Request) -> web.Response:
         counts = {"401": {"name": "Deposit", "compared": 5000, "differing": 0, "expected": 0}}

@@ -229,8 +229,10 @@ class Asker:
 def service_command(cluster: Cluster, *arguments: str) -> list[str]:
     """Return the command line `sequencer service ...` for a cluster."""
     addresses = ",".join(cluster.addresses.values())
+    needs_verdict = arguments[0] in ("promote", "rollback", "abort", "canary")
     return [
         *(sys.executable, "-m", "sequencer.cli", "service", *arguments),
+        *(f"--node={config.admin}" for config in cluster.configs.values() if needs_verdict),
         *("--connect", addresses, "--cluster", cluster.name, "-o", "json"),
     ]
 

@@ -479,20 +479,28 @@ def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(des
 
 def test_an_abort_cancels_a_rollback_and_does_not_withdraw_its_target(desk):
     promoted(desk)
+    desk.start(Till, 3, 3)
     desk.service.canary().rollback(
         wait_s=0, on_progress=lambda _: setattr(desk.programs[1], "is_paused", True)
     )
     assert "is cancelled" in desk.run("abort till")
+    assert refusal(desk, "abort till").code == "no_replica", "a repeat must not withdraw the canary"
     desk.programs[1].is_paused = False
     assert desk.deposit(1) == 4
     desk.run("rollback till")
     assert desk.switches()[1:] == [(2, 1, "void"), (2, 1, "converted")]
 
 
+def test_a_repeated_abort_withdraws_the_same_version(desk):
+    for version in (1, 2, 3):
+        desk.start(Till, version, version)
+    assert [desk.service.canary().abort() for _ in range(2)] == [3, 3]
+
+
 def test_a_consent_covers_only_the_loss_that_it_names(desk):
     promoted(desk, HoldingTill)
     desk.deposit(9)
-    assert refusal(desk, "rollback till --accept '*'", ExitCode.CONFIG).facts == {"path": "accept"}
+    assert refusal(desk, "rollback till --accept '*'", ExitCode.CONFIGURATION).facts == {"path": "accept"}
     said = desk.refused("rollback till --accept Till.cents --accept withdrawn")
     assert "--accept Till.held" in said
     assert desk.service.status().version == 2

@@ -314,6 +314,22 @@ def test_a_bound_excuses_exactly_the_changes_within_it(base, old, new, bounds):
     assert (found is None) == (old == new or least <= Fraction(new) - Fraction(old) <= most)
 
 
+@pytest.mark.parametrize(
+    ("name", "is_excused"),
+    [("Noted", True), ("Noted.note", True), ("Noted.cents", False), ("Deposit", False)],
+)
+def test_the_name_of_an_output_covers_its_earlier_version_in_the_log(name, is_excused):
+    noted = message(schema=702, version=2)(
+        msgspec.defstruct("Noted", [("cents", int), ("note", str)], frozen=True)
+    )
+    decoding = Decoding([Till], {(702, 2): noted})
+    computed = [decoding.read(702, 2, msgspec.msgpack.encode(noted(5, "new")))]
+    logged = [decoding.read(702, 1, msgspec.msgpack.encode({"cents": 5}))]
+    assert (
+        first_unexpected([read_expectation(f"{name}=why")], decoding, computed, logged) is None
+    ) == is_excused
+
+
 def test_an_attribute_takes_no_bounds():
     with pytest.raises(ConfigError) as raised:
         Trial(1, [Till], [read_expectation("Till.cents[0..1]=why")])

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from sequencer._problems import Problem, Step
-from sequencer._records._switch_records import SwitchKind
+from sequencer._records._switch_records import SwitchKind, VoidReason
 from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._switch import Switch, ignore
@@ -15,10 +15,11 @@ from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, Gates
 from sequencer.canary.differences import Difference
 from sequencer.errors import FailedError
+from sequencer.node.service_view import ServiceView
 from sequencer.types import FrameKind
 from sequencer.verdict import Terms, Verdict
 from sequencer.verdict.consents import FEWER_REPLICAS, OTHER_CODE, WITHDRAWN
-from sequencer.verdict.service_facts import advised_steps, runner_of
+from sequencer.verdict.service_facts import advised_steps, read_replicas, runner_of
 
 _DEFAULT_GATES: Final = Gates()
 FIRST_REPORT_S: Final = 1.5
@@ -175,7 +176,7 @@ class Canary:
             The version that is withdrawn; 0 if only a switch was cancelled.
 
         Raises:
-            FailedError: The version is active; or no switch is pending, and no new version runs.
+            FailedError: The version is active; or no switch is pending, and it is unclear which version to withdraw.
         """
         self._routes.require("An abort")
         view, name = self._routes.view(), self._log.name
@@ -185,15 +186,15 @@ class Canary:
             self._routes.post("void", epoch=view.switch.epoch)
         elif is_cancelled:
             self._log.send(FrameKind.CANCEL, epoch=view.newest_epoch)
-        version = self._version or pending or self._routes.verdict(Terms(), _DEFAULT_GATES).version
+        version = self._version or pending or _version_to_abort(view)
         is_repair = view.switch is not None and view.switch.kind is SwitchKind.REPAIR
         if is_cancelled and (is_repair or version <= runner_of(view)):
             return 0
-        if self._version is None and version in (0, view.version, view.run_by):
-            text = f"No switch of {name} is pending, and no new version runs."
+        if not version:
+            text = f"No switch of {name} is pending, and nothing is aborted."
             steps = (
                 Step("{command} shows how the last switch has ended.", "service history", (name,)),
-                Step("To withdraw a version that does not run, name it with --version."),
+                Step("To withdraw a new version, name it with --version."),
             )
             raise Problem("no_replica", text, {"service": name}, steps).error(FailedError)
         if version in (view.version, view.run_by):
@@ -227,3 +228,13 @@ class Canary:
             steps = advised_steps(verdict) or (Step("Start one with {command}.", "service canary start"),)
             raise Problem("no_replica", text, {"service": self._log.name}, steps).error(FailedError)
         return tuple(one.canary for one in verdict.reports if one.canary is not None)
+
+
+def _version_to_abort(view: ServiceView) -> int:
+    """Return the highest new version that runs; 0 for none.
+
+    Invariant: a repeated abort withdraws no other version than the first one, which may have cancelled a switch.
+    """
+    newest = max((one.version for one in read_replicas(view) if one.version > runner_of(view)), default=0)
+    cancelled = [one.version for one in view.history[-1:] if one.reason is VoidReason.CANCELLED]
+    return newest if cancelled in ([], [newest]) else 0

@@ -323,7 +323,10 @@ def _describe_divergence(service: ServiceStatus, active: list[ConnectedReplica],
     if not isinstance(service, ServiceView):
         remedies.append(step(service, "For the next steps", "status NAME"))
     elif remedies and not lacks_agreeing_replica(service):
-        why += " If a replay confirms the log, the present code will do as the next version."
+        why += (
+            " The next version continues the state that the answers in the log show. If a replay confirms them, the "
+            "present code will do as the next version. Otherwise repair that state afterwards."
+        )
     # fault: divergence-needs-the-whole-past
     return _Trouble("diverged", why, remedies or [_run(service, _AGREEING, runner, free)])
 

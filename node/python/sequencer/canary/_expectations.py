@@ -135,7 +135,8 @@ def _reduced(
 ) -> Iterator[_Output]:
     """Return the outputs without everything that may differ."""
     for ordinal, output in enumerate(outputs):
-        names = output.name, str(output.schema_id)
+        # The log may have a version of an output that the new code has no class for.
+        names = {output.name, str(output.schema_id), *decoding.names(output.schema_id)}
         declared = [one for one in expectations if one.message in names]
         if any(not one.field for one in declared):
             continue

@@ -71,6 +71,10 @@ class Decoding:
         key = schema_id, schema_version
         return self._classes.get(key) or self._declared.get(key)
 
+    def names(self, schema_id: int) -> set[str]:
+        """Return the names of the classes that this code has for any version of a schema."""
+        return {one.__qualname__ for (schema, _), one in self._classes.items() if schema == schema_id}
+
     def leaves(self, schema_id: int, schema_version: int, payload: bytes) -> list[Leaf] | None:
         """Return everything that a payload contains, also what its class ignores; None if it is not msgpack."""
         typed = None

@@ -63,6 +63,9 @@ class BuildRecord:
         """A cluster that takes no such record stops no replica."""
         if reply.get("refusal") == "not_finalized":
             self._ruled, self._due_s = self._asked, now_s + _FINALIZED_S
+        elif reply.get("refusal") == "epoch_not_open":
+            # This replica may have to send the end of the epoch before, so it must not wait for it.
+            self._ruled, self._due_s = self._asked, now_s + _AGAIN_S
         elif is_outdated_check(reply):
             self._due_s = now_s + _AGAIN_S
             self._declaration.contract.hurry()

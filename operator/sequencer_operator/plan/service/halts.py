@@ -29,10 +29,11 @@ def describe_divergence(facts: ServiceFacts, detail: str = "") -> str:
     numbers = ", ".join(map(str, log.diverged))
     detail = detail or f": these replicas differ from the log: {numbers}"
     ways = _ways_with_transfer(facts, "behind the last answer")
+    mend = service_step(facts, "Otherwise the wrong state continues, until {command}.", "repair")
     same = Step(
         "If {command} confirms the log, the present image will do as that higher version.", "replay"
     ).render()
-    return f"Version {log.version} has diverged{detail}. Keep its pods as they are. {ways}. {same}"
+    return f"Version {log.version} has diverged{detail}. Keep its pods as they are. {ways}. {same} {mend}"
 
 
 def describe_halt(facts: ServiceFacts, halt: Halt) -> str:

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 
 app = Commands(
     no_args_is_help=True,
-    help="Try a new version on the live log, before you promote it.",
+    suggest_commands=False,
+    help="Try a new version on the live log, before `sequencer service promote` or `abort`.",
     epilog=EPILOG,
 )
 
