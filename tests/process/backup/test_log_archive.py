@@ -94,7 +94,7 @@ def test_a_replica_computes_its_state_from_stored_log_that_the_cluster_has_trimm
         asker.ask(500)
         asker.until_answered()
         assert copy.stop() == ExitCode.OK
-        ended = run_backup(cluster, "end")
+        ended = run_backup(cluster, "release-hold")
         assert ended.returncode == ExitCode.OK, ended.stderr
         holder = cluster.admin(cluster.leader()).status().retention.holder
         assert holder is not None
