@@ -4,12 +4,11 @@ import msgspec
 import pytest
 from sequencer._native import encode_record
 from sequencer._records._bodies import promote_body, rollback_body
-from sequencer.admin._frame_switch._canary_reports import Found, Reports, Unread
 from sequencer.admin._frame_switch._rewind_check import find_promotion_harm, find_rewind_harm, read_history
 from sequencer.admin._service_health import judge_service
 from sequencer.canary import CanaryReport, CanaryState
-from sequencer.errors import FailedError, SubscriptionEndedError
-from sequencer.node.service_view import ServiceView
+from sequencer.errors import SubscriptionEndedError
+from sequencer.node.service_view import OfferReport, ServiceView
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, service_id
@@ -17,7 +16,7 @@ from support.expected import expect
 from support.logs.builder import LogBuilder
 
 RETURNED = LogVersion(1, 2).number
-NO_REPORTS = Reports("till", [])
+NO_REPORTS = ServiceView(id=9, name="till", epoch=2, version=2, k=0, reports=())
 WORKING = ConnectedReplica(replica=1, is_active=True)
 POISONED = ConnectedReplica(replica=1, is_active=True, halted_at=80, reason="it failed")
 UNABLE = ConnectedReplica(replica=1, is_active=True, halted_at=80, reason="a skip does not help: it failed")
@@ -46,7 +45,7 @@ RUN = "run MODULE:CLASS --name till --version"
         (
             {"version": 1, "run_by": 2, "diverged": (1,)},
             "diverged",
-            ["force-promote till --version 1 --run-by 2"],
+            [f"{RUN} 2 --replica 2 --previous 1=DIRECTORY --replicas 1", "status till"],
         ),
         ({"connected": (POISONED,), "id": 9}, "halted", ["skip till 80 --service-id 9"]),
     ],
@@ -90,13 +89,13 @@ def write(story):
     return log
 
 
-def history(log, start=0, reports=NO_REPORTS):
+def history(log, start=0, view=NO_REPORTS):
     def read_log(position):
         if position < start:
             raise SubscriptionEndedError("trimmed", reason="trimmed", position=start)
         return [(frame.at, log.data[frame.at : frame.end]) for frame in log.frames(position)]
 
-    return read_history(read_log, name="till", service=9, registered_at=0, read_reports=lambda: reports)
+    return read_history(read_log, name="till", service=9, registered_at=0, view=view)
 
 
 @pytest.mark.parametrize(
@@ -151,22 +150,21 @@ def test_the_replicas_decide_a_rewind_if_the_promotion_of_their_canary_was_force
         service="till", version=2, state=CanaryState.ACTIVE, continues=1, epoch=2, **numbers
     )
 
-    def harm(story, *found, **evidence):
-        return find_rewind_harm(history(write(story), reports=Reports("till", list(found), **evidence)))
+    data = msgspec.json.encode({"version": 2, "replica": 0, "mode": "active", "epoch": 2, "canary": report})
+    continuing, silent = OfferReport(replica=0, version=2, data=data), OfferReport(replica=4, version=2)
 
-    assert harm("2 output", Found(report, "host:9464", 0.0)).code == "loses_state"
-    assert harm("2 output 3 output", Found(report, "host:9464", 0.0)) is None
-    silent = harm("2 output", unread=[Unread(2, "It is silent.")])
-    assert silent.code == "may_lose_state" and "It is silent." in silent.text
-    leaderless = harm("2 output", leader_error=FailedError("No leader."))
-    assert leaderless.code == "may_lose_state" and "No leader." in leaderless.text
-    assert harm("2 output", unread=[Unread(1, "It is silent.")]) is None
-    connected = [ConnectedReplica(replica=4, is_active=True, version=2)]
-    unknown = harm("2 output", connected=connected)
+    def harm(story, reports):
+        view = msgspec.structs.replace(NO_REPORTS, reports=reports)
+        return find_rewind_harm(history(write(story), view=view))
+
+    assert harm("2 output", (continuing,)).code == "loses_state"
+    assert harm("2 output 3 output", (continuing,)) is None
+    unknown = harm("2 output", (silent,))
     assert unknown.code == "may_lose_state"
     expect(unknown.text, numbers=True)
-    assert harm("2 output", connected=connected, directories=["till-2-4"]) is None
-    assert harm("2", unread=[Unread(2, "It is silent.")]) is None
+    assert harm("2 output", None).code == "may_lose_state", "only a leader has reports"
+    assert find_rewind_harm(history(write("2 output"), view=None)).code == "may_lose_state"
+    assert harm("2", (silent,)) is None
 
 
 def test_a_rewind_is_refused_if_the_promotion_was_trimmed():

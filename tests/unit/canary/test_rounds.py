@@ -5,7 +5,6 @@ halted version. Checked: what the reports and the log say, and how many rounds t
 """
 
 import contextlib
-import json
 import re
 import shutil
 
@@ -19,13 +18,11 @@ from sequencer._records._switch_records import (
     encode,
     read_records,
 )
-from sequencer._wordings import STATE_NOT_COMPARED
 from sequencer.canary import CanaryState, read_expectation, unmet
-from sequencer.canary._report import find_unmet, shortened, unequal_conversions
+from sequencer.canary._report import find_unmet, shortened
 from sequencer.canary.report_file import REPORT
 from sequencer.service import echo, native, open_replica
 from sequencer.service._trial._canary_objections import UNACCEPTABLE
-from sequencer.service._trial._canary_page import canary_page
 from sequencer.types import FrameKind
 from support.expected import expect
 from support.machines.bank import SERVICE, Bank, Deposit
@@ -171,7 +168,7 @@ def test_a_message_counts_only_once_the_state_behind_it_was_compared(running):
     host = running.canary(Books)
     host.canary.trial.pace.next_s = float("inf")
     running.pay(7, 8, seconds=2.5)
-    assert (host.canary.report.compared, STATE_NOT_COMPARED in reasons(host)) == (2, True)
+    assert (host.canary.report.compared, "it has not compared the state yet" in reasons(host)) == (2, True)
     running.request_round(2)
     assert reasons(host, min_messages=2) == ""
 
@@ -228,8 +225,6 @@ def test_replicas_that_convert_differently_report_different_digests_for_one_roun
     hosts = running.canary(Erratic), running.canary(Erratic, number=3)
     one, other = (host.canary.report.rounds[-1] for host in hosts)
     assert (one.request == other.request, one.digest == other.digest) == (True, False)
-    assert next(unequal_conversions([host.canary.report for host in hosts])).code == "conversions_differ"
-    assert not list(unequal_conversions([hosts[0].canary.report] * 2))
 
 
 def test_a_shortened_report_lacks_examples_but_no_finding(running):
@@ -324,7 +319,6 @@ def test_a_standby_does_not_look_ready_to_an_earlier_release(running):
     host = running.canary(Books)
     running.pay(7)
     assert (reasons(host), (host.settings.state / REPORT).exists()) == ("", False)
-    expect(json.loads(canary_page(host.canary, "min_messages=1&min_seconds=0"))["unmet"][0])
 
 
 @only_standby

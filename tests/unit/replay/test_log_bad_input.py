@@ -95,7 +95,7 @@ def test_bad_input_is_refused(line, end, capsys):
 
 
 def test_a_failing_upcaster_leaves_the_log_readable(capsys):
-    assert run(["log", "dump", ".", f"--types={__name__}:Newer"]) == 0
+    assert run(["log", "dump", "--log=.", f"--types={__name__}:Newer"]) == 0
     expect(capsys.readouterr().out.splitlines()[-1], numbers=True)
     assert run(["log", "export", "--log=.", f"--types={__name__}:Newer", "out"]) == 1
     expect(capsys.readouterr().err, numbers=True)

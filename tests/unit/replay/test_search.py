@@ -257,7 +257,7 @@ def desk(tmp_path):
 
 
 def test_conditions_select_among_all_classes_and_name_what_they_cannot_search(desk, capsys):
-    dump = ("log", "dump", "--log", desk[0], f"--types={__name__}")
+    dump = ("log", "dump", desk[0], f"--types={__name__}")
     found = printed(capsys, *dump, "--where=account=bob")
     assert [one["type"] for one in found] == ["Order", "Taken"] * 2
     (one,) = printed(capsys, *dump, "--where=account=bob", "--where=request.key=2")
@@ -267,7 +267,7 @@ def test_conditions_select_among_all_classes_and_name_what_they_cannot_search(de
     for nothing in ("--where=is_open=yes", "--since=2099-01-01"):
         assert run([*dump, nothing]) == 0
         expect(capsys.readouterr().err, numbers=True)
-    assert run(["log", "dump", "--log", desk[0], f"--types={__name__}:Taken", "--where=account=ann"]) == 0
+    assert run(["log", "dump", desk[0], f"--types={__name__}:Taken", "--where=account=ann"]) == 0
     expect(capsys.readouterr().err, numbers=True)
     for wrong in (["--where=account"], ["--where=.a=1"], ["--since=5m", "--from=0"]):
         assert run([*dump, *wrong]) == 2

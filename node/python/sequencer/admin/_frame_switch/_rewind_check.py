@@ -287,7 +287,7 @@ def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> Problem | No
         text = f"{who} has taken over from the previous version, whose own state may contradict the outputs since then."
         advice = Step("Promote a corrected version instead.")
         return Problem("may_lose_state", text, {"service": history.name}, (advice,))
-    if history.view is None or not all(reports):
+    if history.view is None or history.view.reports is None or not all(reports):
         text = (
             f"{who} may continue the state of the previous version, and its replicas have not all reported."
         )
