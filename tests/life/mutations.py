@@ -86,7 +86,7 @@ MUTATIONS = {
     ),
     # A good version fails, or a status is not true.
     "trial-begins-in-an-earlier-epoch": Mutation(
-        always(True, 1), omit(), hint=15, needs="fee.recompute.*equal.previous"
+        always(True, 1), omit(), hint=71, needs="fee.recompute.*equal.previous"
     ),
     "version-is-blamed-for-an-earlier-one": Mutation(
         replace("(found, _) == (version, _) and _", "found < version"),
